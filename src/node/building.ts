@@ -13,7 +13,7 @@ import { findStarts } from './control/gossip/untimed-starts.ts';
 import type { FirstState } from './control/joining/first-state.ts';
 import { storedPartitions } from './control/joining/first-state.ts';
 import { noteRetired } from './control/map/adoption.ts';
-import { followMap } from './control/map/upkeep.ts';
+import { followMap } from './control/map/committing.ts';
 import { newControl } from './control/state/context.ts';
 import { applySystemEntry, proposeGenesis } from './control/system-machine.ts';
 import { controlTopics } from './control/topics.ts';

@@ -11,13 +11,13 @@ import type { Machine } from '../typed/machine.ts';
 import { closeHost } from './closing.ts';
 import { balanceMethods } from './control/balance/balancer.ts';
 import { hasLeft } from './control/gossip/roster.ts';
-import { partitionMethods } from './control/map/changing.ts';
 import {
   readmissionOf,
   readmissionPayload,
   readmissionResult,
 } from './control/members/readmission.ts';
-import { setMembers } from './control/members/set-members.ts';
+import { partitionMethods } from './control/partitions/changing.ts';
+import { setMembers } from './control/set-members.ts';
 import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
 import type { WriteArguments } from './replica/calls/arguments.ts';

@@ -4,7 +4,7 @@ import type { Timer } from '../ports/clock.ts';
 import { tickBalance } from './control/balance/balancer.ts';
 import { repeatGenesis, tellSynced } from './control/gossip/sending.ts';
 import { tickRoster } from './control/gossip/upkeep.ts';
-import { tickMap } from './control/map/upkeep.ts';
+import { tickMap } from './control/partitions/upkeep.ts';
 import { tickTime } from './control/time/agreement.ts';
 import type { Host } from './host.ts';
 import { expireCalls } from './peers/calls.ts';

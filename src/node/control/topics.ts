@@ -4,7 +4,7 @@ import type { Topic } from '../peers/calls.ts';
 import { clockTopic } from '../peers/clocks.ts';
 import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
-import { replicaTopic, stepTopic } from './map/range-calls.ts';
+import { replicaTopic, stepTopic } from './partitions/range-calls.ts';
 import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, layersOf } from '../../../test/support/layers.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { replicaTopic } from '../control/map/range-calls.ts';
+import { replicaTopic } from '../control/partitions/range-calls.ts';
 import { callPeer, failCalls } from './calls.ts';
 
 test('callers that fill the table of calls leave room for 1,024 calls of upkeep', async () => {

@@ -9,9 +9,8 @@ import type { BalanceMethods } from '../../shared/api/balance.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { awaitFinished } from '../map/changing.ts';
-import { checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
-import type { Call } from '../members/leader-calls.ts';
+import { awaitFinished, checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
+import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { explainTopic } from './explaining.ts';
 import { handOverTopic } from './moving.ts';
@@ -44,11 +43,11 @@ export function balanceMethods(control: Control): BalanceMethods {
       const command = { kind: 'place', partitionId, placement: checkedPlacement(given) } as const;
       const { plan: isPlan = false } = checkedOptions(options);
       if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
-      const call = await beginCall(control, options);
+      const operation = await beginOperation(control, options);
       // Refuses an id that could not be encoded.
       nextMap(control.cluster.map, command, control.cluster.roster);
-      await nodesFor(call, partitionId, command.placement);
-      if (!isPlan) await commit(call, command);
+      await nodesFor(operation, partitionId, command.placement);
+      if (!isPlan) await commit(operation, command);
     },
     async setBalance(settings, options) {
       checkFields('settings', settings, ['replicationFactor', 'paused']);
@@ -56,12 +55,12 @@ export function balanceMethods(control: Control): BalanceMethods {
       if (paused !== undefined && typeof paused !== 'boolean') throw badArgument('paused', paused);
       const replicationFactor = checkedFactor(settings.replicationFactor);
       const isBalancing = paused === undefined ? undefined : !paused;
-      const call = await beginCall(control, options);
+      const operation = await beginOperation(control, options);
       if ((replicationFactor ?? isBalancing) === undefined) return;
-      await commit(call, { kind: 'policy', isDefault: false, replicationFactor, isBalancing });
+      await commit(operation, { kind: 'policy', isDefault: false, replicationFactor, isBalancing });
     },
     async explainBalance(options) {
-      const { limits } = await beginCall(control, options);
+      const { limits } = await beginOperation(control, options);
       const question = { topic: explainTopic, request: undefined, limits };
       return retry(control.peers, limits, whenMisrouted, () =>
         callLeader(control.replicas, partitionOf(control.replicas, 0), question).catch(
@@ -80,7 +79,10 @@ function checkFields(argument: string, value: unknown, names: readonly string[])
     throw badArgument(argument, `it has "${unknown}"; expected ${names.join(' or ')}`);
 }
 
-async function beginCall(control: Control, options: WaitOptions | undefined): Promise<Call> {
+async function beginOperation(
+  control: Control,
+  options: WaitOptions | undefined,
+): Promise<Operation> {
   checkOpen(control.replicas);
   const limits = limitsOf(control.replicas, checkedOptions(options));
   await refreshMap(control, limits);
@@ -88,7 +90,7 @@ async function beginCall(control: Control, options: WaitOptions | undefined): Pr
   return { control, limits, isChanging: false };
 }
 
-async function commit({ control, limits }: Call, command: MapCommand): Promise<void> {
+async function commit({ control, limits }: Operation, command: MapCommand): Promise<void> {
   const { version } = await commitMap(control, command, limits);
   const partitionId = command.kind === 'place' ? command.partitionId : 0;
   await awaitFinished(control, limits, { partitionId, version });

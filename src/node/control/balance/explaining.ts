@@ -12,7 +12,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/api/balance.ts';
-import { backgroundCall, pause } from '../members/leader-calls.ts';
+import { backgroundOperation, pause } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { nowElections } from './reports.ts';
@@ -75,11 +75,11 @@ export const explainTopic: Topic<void, BalanceReport, Control> = {
 
 /** Rates need two surveys. */
 async function takeFirstSample(control: Control): Promise<void> {
-  const call = backgroundCall(control);
+  const operation = backgroundOperation(control);
   const endAt = nowElections(control) + sampleElectionsMin.partition;
   await survey(control);
   while (nowElections(control) <= endAt)
-    await pause(call, partitionOf(control.replicas, 0), 'the load is being measured');
+    await pause(operation, partitionOf(control.replicas, 0), 'the load is being measured');
 }
 
 function stateOf(

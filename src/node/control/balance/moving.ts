@@ -17,8 +17,9 @@ import { submitTransfer } from '../../replica/leadership/leadership.ts';
 import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { waited } from '../../shared/wait.ts';
-import { backgroundCall, type Found, roundTripLimits } from '../members/leader-calls.ts';
+import type { Found } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
+import { backgroundOperation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** Changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
@@ -36,7 +37,7 @@ export function premisesOf(control: Control): string {
  */
 export async function makeMove(control: Control, move: Move, premises: string): Promise<void> {
   const { partitionId, leader } = move.partition;
-  const call = backgroundCall(control);
+  const operation = backgroundOperation(control);
   const check = (found?: Found): void => {
     const isOnTrack = found === undefined || hasExpectedMembers(control, move, found);
     if (!isOnTrack || premisesOf(control) !== premises || !isStillWanted(control, move))
@@ -48,13 +49,13 @@ export async function makeMove(control: Control, move: Move, premises: string): 
     await callPeer(control.peers, leader, {
       topic: handOverTopic,
       request,
-      limits: roundTripLimits(call),
+      limits: roundTripLimits(operation),
     });
     return;
   }
   const partition = partitionOf(control.replicas, partitionId);
   expectLeader(partition, leader);
-  await changePartitions(call, {
+  await changePartitions(operation, {
     partitions: [partition],
     replicaIds: new Map(control.peers.replicaIds),
     roles: move.roles,
@@ -120,7 +121,7 @@ export const handOverTopic: Topic<HandOver, void, Control> = {
         details: { partitionId, to, reason },
       });
     }
-    await waited<NodeId>(roundTripLimits(backgroundCall(control)), (wait) =>
+    await waited<NodeId>(roundTripLimits(backgroundOperation(control)), (wait) =>
       submitTransfer(control.replicas, partition, to, wait),
     );
   },

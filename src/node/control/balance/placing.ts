@@ -31,7 +31,8 @@ import { partitionOf } from '../../replica/replicas.ts';
 import type { PlacementOptions } from '../../shared/api/balance.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { areLabels, labelsRule } from '../../shared/options.ts';
-import { type Call, type Found, findMembers } from '../members/leader-calls.ts';
+import type { Found } from '../members/finding.ts';
+import { findMembers } from '../members/finding.ts';
 import {
   changePartitions,
   changeWithNewPartitions,
@@ -39,6 +40,7 @@ import {
   joinedSteps,
   type PartitionSteps,
 } from '../members/partition-steps.ts';
+import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, placedNodes } from './reports.ts';
@@ -59,9 +61,9 @@ export function checkedFactor(factor: number | undefined): number | undefined {
   );
 }
 
-async function findNodes(call: Call): Promise<Nodes> {
-  const { control, limits } = call;
-  const system = await findMembers(call, partitionOf(control.replicas, 0));
+async function findNodes(operation: Operation): Promise<Nodes> {
+  const { control, limits } = operation;
+  const system = await findMembers(operation, partitionOf(control.replicas, 0));
   const reports = await collectReports(control, limits, false);
   const votes = new Map([...reports].map(([nodeId, { voteCount }]) => [nodeId, voteCount]));
   return { nodes: placedNodes(control, reports, system), votes };
@@ -69,12 +71,12 @@ async function findNodes(call: Call): Promise<Nodes> {
 
 /** The nodes of the cluster. @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER */
 export async function nodesFor(
-  call: Call,
+  operation: Operation,
   partitionId: PartitionId,
   placement: Placement,
 ): Promise<Nodes> {
-  const found = await findNodes(call);
-  const demand = demandOf(policyOf(call.control), placement);
+  const found = await findNodes(operation);
+  const demand = demandOf(policyOf(operation.control), placement);
   const voting = found.nodes.filter(({ role }) => role === 'voter');
   const able = voting.filter((node) => mayVote(node, demand));
   const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
@@ -96,10 +98,13 @@ export async function nodesFor(
 }
 
 /** The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesFor` */
-export async function firstReplicas(call: Call, placement: Placement): Promise<FirstReplicas> {
-  const { control } = call;
+export async function firstReplicas(
+  operation: Operation,
+  placement: Placement,
+): Promise<FirstReplicas> {
+  const { control } = operation;
   const partitionId = control.cluster.map.nextPartitionId;
-  const found = await nodesFor(call, partitionId, placement);
+  const found = await nodesFor(operation, partitionId, placement);
   const demand = demandOf(policyOf(control), placement);
   const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
   if (!hasReachableMajority(voters))
@@ -116,8 +121,8 @@ export async function firstReplicas(call: Call, placement: Placement): Promise<F
  * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. One that is not
  * in partition 0 yet will find it by itself. @throws as `changePartitions`
  */
-export async function addLatecomers(call: Call, partitionId: PartitionId): Promise<void> {
-  const { control } = call;
+export async function addLatecomers(operation: Operation, partitionId: PartitionId): Promise<void> {
+  const { control } = operation;
   const origin = control.cluster.map.entries.get(partitionId)?.origin;
   if (
     origin?.kind !== 'created' ||
@@ -126,7 +131,7 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
   )
     return;
   const partitions = [partitionOf(control.replicas, partitionId)];
-  const system = lastingMembers(await findMembers(call, partitionOf(control.replicas, 0)));
+  const system = lastingMembers(await findMembers(operation, partitionOf(control.replicas, 0)));
   const [voters, learners] = [
     nodesOf(control.peers, origin.voters),
     nodesOf(control.peers, origin.learners),
@@ -142,7 +147,7 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
       .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
   );
   if (roles.size > 0)
-    await changePartitions(call, { partitions, roles, replicaIds: control.peers.replicaIds });
+    await changePartitions(operation, { partitions, roles, replicaIds: control.peers.replicaIds });
 }
 
 interface PlacedGoal extends Goal {
@@ -151,10 +156,10 @@ interface PlacedGoal extends Goal {
 }
 
 /** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
-export async function placedGoal(call: Call, goal: Goal): Promise<PlacedGoal> {
-  const { control } = call;
+export async function placedGoal(operation: Operation, goal: Goal): Promise<PlacedGoal> {
+  const { control } = operation;
   if (goal.roles.size === 0 || policyOf(control).isBalancing === undefined) return goal;
-  const { nodes, votes } = await findNodes(call);
+  const { nodes, votes } = await findNodes(operation);
   const { raft } = partitionOf(control.replicas, 0);
   const firstVoters = nodesOf(control.peers, raft.confState.voters);
   // Another call may take a node's vote meanwhile. What this node does not see in time, `changePlaced` corrects.
@@ -220,23 +225,26 @@ function checkVoterRemains(
  *
  * @throws as `changePartitions`
  */
-export async function changePlaced(call: Call, first: PlacedGoal): Promise<PartitionSteps> {
-  const { control } = call;
+export async function changePlaced(
+  operation: Operation,
+  first: PlacedGoal,
+): Promise<PartitionSteps> {
+  const { control } = operation;
   const isPlaced = (id: PartitionId): boolean =>
     control.cluster.map.entries.has(id) && !isEverywhere(control.cluster.map, id);
-  const rounds = [await changeWithNewPartitions(call, first)];
+  const rounds = [await changeWithNewPartitions(operation, first)];
   for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
-    const demoted = (await findNodes(call)).nodes
+    const demoted = (await findNodes(operation)).nodes
       .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
       .map(({ nodeId, role }) => [nodeId, role] as const);
     if (demoted.length === 0) break;
     const partitions = [...control.replicas.partitions.values()].filter(({ id }) => isPlaced(id));
-    goal = await placedGoal(call, {
+    goal = await placedGoal(operation, {
       ...goal,
       partitions,
       roles: new Map([...goal.roles, ...demoted]),
     });
-    rounds.push(await changeWithNewPartitions(call, goal, isPlaced));
+    rounds.push(await changeWithNewPartitions(operation, goal, isPlaced));
   }
   return joinedSteps(rounds);
 }

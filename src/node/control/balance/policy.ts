@@ -4,7 +4,7 @@
 import type { PartitionMap, Policy, Site } from '../../../cluster/partition-map.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { commitMap } from '../map/committing.ts';
-import type { Call } from '../members/leader-calls.ts';
+import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** The policy of the map, completed by the options of this node. `isBalancing` is undefined if nothing asks for it. */
@@ -26,7 +26,7 @@ function hasPlacement({ entries }: PartitionMap): boolean {
 }
 
 /** Commits what the map lacks of `policyOf`. @throws as `commitMap` */
-export async function commitDefaults({ control, limits }: Call): Promise<void> {
+export async function commitDefaults({ control, limits }: Operation): Promise<void> {
   const { settings } = control;
   const { map } = control.cluster;
   const hasOptions = settings.balance !== undefined || settings.replicationFactor > 0;
@@ -42,7 +42,7 @@ function isSamePolicy(one: Policy, other: Policy): boolean {
 
 /** Commits zones and labels that have changed, for the time when their nodes are down. @throws as `commitMap` */
 export async function commitSites(
-  { control, limits }: Call,
+  { control, limits }: Operation,
   nodes: readonly Site[],
 ): Promise<void> {
   const sites = nodes.filter(({ zone, labels }) => zone !== undefined || labels.length > 0);

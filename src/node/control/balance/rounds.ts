@@ -8,7 +8,7 @@ import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import type { BalanceStep } from '../../shared/api/balance.ts';
 import { refreshMap } from '../map/committing.ts';
-import { backgroundCall, pause } from '../members/leader-calls.ts';
+import { backgroundOperation, pause } from '../operation.ts';
 import type { Watch, WatchedPartition } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
 import { handOverTopic, makeMove, premisesOf } from './moving.ts';
@@ -34,7 +34,7 @@ export async function runRound(control: Control): Promise<void> {
   let hasMoves = false;
   balance.isRunning = true;
   try {
-    await commitDefaults(backgroundCall(control));
+    await commitDefaults(backgroundOperation(control));
     if (!isLeading(control.replicas, partitionOf(control.replicas, 0))) balance.watch = undefined;
     else if (control.cluster.map.policy.isBalancing !== undefined)
       hasMoves = await tryBalance(control);
@@ -62,7 +62,7 @@ export async function runRound(control: Control): Promise<void> {
 async function tryBalance(control: Control): Promise<boolean> {
   const premises = premisesOf(control);
   const { watch, nodes, partitions } = await survey(control);
-  await commitSites(backgroundCall(control), nodes);
+  await commitSites(backgroundOperation(control), nodes);
   if (!control.cluster.map.policy.isBalancing) return false;
   const now = nowElections(control);
   const due = partitions.map((each) => {
@@ -75,14 +75,18 @@ async function tryBalance(control: Control): Promise<boolean> {
     return false;
   }
   // A new leader may not have applied a pause yet.
-  await refreshMap(control, backgroundCall(control).limits);
+  await refreshMap(control, backgroundOperation(control).limits);
   for (const move of moves) {
     if (
       !control.cluster.map.policy.isBalancing ||
       !(await tryMove(control, move, { watch, premises }))
     )
       break;
-    await pause(backgroundCall(control), partitionOf(control.replicas, 0), 'the balancer rests');
+    await pause(
+      backgroundOperation(control),
+      partitionOf(control.replicas, 0),
+      'the balancer rests',
+    );
   }
   return true;
 }

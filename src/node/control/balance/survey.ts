@@ -19,7 +19,7 @@ import type { ReplicaId } from '../../../raft/types.ts';
 import { ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { membersOf } from '../../replica/membership/members-answer.ts';
 import { returningNodes } from '../../replica/membership/readmitting.ts';
-import { backgroundCall } from '../members/leader-calls.ts';
+import { backgroundOperation } from '../operation.ts';
 import type { LeaderReport, Meters, Watch, WatchedPartition } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
@@ -53,7 +53,7 @@ export function watchOf(control: Control): Watch {
 /** @throws NOT_LEADER */
 export async function survey(control: Control): Promise<Survey> {
   const askedAt = nowElections(control);
-  const reports = await collectReports(control, backgroundCall(control).limits, true);
+  const reports = await collectReports(control, backgroundOperation(control).limits, true);
   const watch = watchOf(control);
   watchNodes(control, watch, reports);
   for (const id of watch.partitions.keys())

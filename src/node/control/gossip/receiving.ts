@@ -16,7 +16,7 @@ import type {
 import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
 import type { Peer } from '../../peers/table.ts';
 import { trust, tryDistrust } from '../../peers/table.ts';
-import { followMap } from '../map/upkeep.ts';
+import { followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import {
   isOtherDirectory,

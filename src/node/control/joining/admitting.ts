@@ -19,8 +19,8 @@ import {
   type Question,
 } from '../gossip/direct-requests.ts';
 import { ownEndpoint } from '../gossip/endpoints.ts';
-import { backgroundCall } from '../members/leader-calls.ts';
 import { commitRoster, rosterRefusal } from '../members/roster-changes.ts';
+import { backgroundOperation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import type { JoinAttempt } from '../state/roster.ts';
 
@@ -101,7 +101,7 @@ async function admit(
       return;
     }
     const { removedIdMax } = control.cluster.roster;
-    await commitRoster(backgroundCall(control), (roster) => {
+    await commitRoster(backgroundOperation(control), (roster) => {
       // Another member may have admitted it, and it may even have been removed since. If not, it asks again.
       if (memberNamed(roster, nodeId) !== undefined || roster.removedIdMax !== removedIdMax)
         return undefined;

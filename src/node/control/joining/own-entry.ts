@@ -16,9 +16,10 @@ import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import { ownEndpoint } from '../gossip/endpoints.ts';
 import { refreshMap } from '../map/committing.ts';
-import { backgroundCall, type Call, pause } from '../members/leader-calls.ts';
 import { changeWithNewPartitions, type Goal } from '../members/partition-steps.ts';
 import { commitRoster } from '../members/roster-changes.ts';
+import type { Operation } from '../operation.ts';
+import { backgroundOperation, pause } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** Begins what is to be done, unless it is under way. */
@@ -32,16 +33,17 @@ export function advanceOwnEntry(control: Control): void {
   }
   if (work.ownChange !== undefined) return;
   work.ownChange = new AbortController();
-  void update(backgroundCall(control, work.ownChange.signal), own);
+  void update(backgroundOperation(control, work.ownChange.signal), own);
 }
 
 /** Never rejects: what has failed is logged, and begun again. */
-async function update(call: Call, own: RosterMember): Promise<void> {
-  const { control } = call;
+async function update(operation: Operation, own: RosterMember): Promise<void> {
+  const { control } = operation;
   const { rosterWork: work } = control;
   try {
-    if (afterMove(control, control.cluster.roster) === undefined) await takeReplicas(call, own);
-    else await commitRoster(call, (roster) => afterMove(control, roster));
+    if (afterMove(control, control.cluster.roster) === undefined)
+      await takeReplicas(operation, own);
+    else await commitRoster(operation, (roster) => afterMove(control, roster));
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     const isOver = isKommanderError(error, 'ABORTED') || control.node.state !== 'running';
@@ -66,9 +68,9 @@ export function afterMove(control: Control, roster: Roster): Roster | undefined 
   return withEndpoint(roster, { nodeId, endpoint, movedAt: control.node.startedAt });
 }
 
-async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
-  const { control } = call;
-  await refreshMap(control, call.limits);
+async function takeReplicas(operation: Operation, { nodeId, phase }: RosterMember): Promise<void> {
+  const { control } = operation;
+  await refreshMap(control, operation.limits);
   const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
   // A voter gets its share of the other partitions from the balancer.
   const isMeant = (id: number): boolean =>
@@ -83,16 +85,16 @@ async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promis
     roles: new Map([[nodeId, role]]),
     replicaIds: control.peers.replicaIds,
   };
-  await changeWithNewPartitions(call, goal, isMeant);
+  await changeWithNewPartitions(operation, goal, isMeant);
   for (const partition of partitions) {
     while (
       !hasReplica(partition) &&
       !isRetired(control.cluster.map, partition.id) &&
       isMeant(partition.id)
     )
-      await pause(call, partition, `${nodeId} must catch up first`);
+      await pause(operation, partition, `${nodeId} must catch up first`);
   }
-  await commitRoster(call, (roster) =>
+  await commitRoster(operation, (roster) =>
     withPhases(roster, (each) =>
       each.nodeId === nodeId && isJoining(each) ? 'member' : each.phase,
     ),

@@ -2,15 +2,23 @@
 // cannot change would stop at such an entry, so the first one is refused until every member is known to understand it.
 
 import { encode, nothing, record, whole } from '../../../base/codec.ts';
-import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
+import {
+  FreeKommanderError,
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+} from '../../../base/errors.ts';
 import { type MapCommand, partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import { changeAt } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
 import { earlierMember, holdRefusal, obstaclesOf } from '../../peers/features.ts';
-import { retry, whenMisrouted } from '../../peers/retry.ts';
+import { poll, retry, whenMisrouted } from '../../peers/retry.ts';
 import { connectedPeers } from '../../peers/table.ts';
+import { isFollowing } from '../../replica/lag/lagging.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
@@ -21,7 +29,7 @@ import { limitsOf } from '../../shared/call-options.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { formingReason } from '../../shared/forming-reason.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
-import { roundTripLimits, writeLimits } from '../members/leader-calls.ts';
+import { roundTripLimits, writeLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { adoptMap } from './adoption.ts';
 
@@ -162,4 +170,39 @@ export async function fetchMap(control: Control): Promise<void> {
   } finally {
     mapWork.isFetching = false;
   }
+}
+
+/** Waits until this node's map has `version`, and a change that began with it has ended. */
+export async function awaitFinished(
+  control: Control,
+  limits: WaitLimits,
+  { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
+): Promise<void> {
+  const rest = 'the change has begun, and the cluster finishes it by itself: see the partition map';
+  const isFinished = (): boolean =>
+    control.cluster.map.version >= version && changeAt(control.cluster.map, version) === undefined;
+  try {
+    await poll(control.peers, limits, isFinished);
+    if (isFinished()) return;
+    const details = { partitionId };
+    throw new KommanderError(`the time is over; ${rest}`, { code: 'PARTITION_TIMEOUT', details });
+  } catch (cause) {
+    if (!isKommanderError(cause) || cause.mayHaveCommitted) throw cause;
+    const { code, details } = cause;
+    throw new FreeKommanderError(`the wait has ended; ${rest}`, {
+      code,
+      details,
+      cause,
+      mayHaveCommitted: true,
+    });
+  }
+}
+
+/** Fetches a newer map. A replica of partition 0 that follows a leader gets the same from its log, in far fewer bytes. */
+export function followMap(control: Control): void {
+  if (
+    control.node.state === 'running' &&
+    !isFollowing(control.replicas, partitionOf(control.replicas, 0))
+  )
+    void fetchMap(control);
 }

@@ -26,18 +26,10 @@ import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import type { SetMembersResult } from '../../shared/api/node.ts';
 import { waited } from '../../shared/wait.ts';
 import { refreshMap } from '../map/committing.ts';
-import {
-  askLeader,
-  type Call,
-  type Found,
-  findMembers,
-  isOver,
-  moreSteps,
-  pause,
-  timedOut,
-  transientReason,
-  writeLimits,
-} from './leader-calls.ts';
+import type { Operation } from '../operation.ts';
+import { isOver, pause, timedOut, transientReason, writeLimits } from '../operation.ts';
+import type { Found } from './finding.ts';
+import { askLeader, findMembers, moreSteps } from './finding.ts';
 
 /**
  * Partitions that are changed at the same time. More would only share the same disks and network, and leave more of
@@ -71,7 +63,7 @@ export interface Goal {
 /** Steps, and the members of the partitions. */
 export type PartitionSteps = Pick<SetMembersResult, 'steps' | 'partitions'>;
 
-interface Run extends Call, Goal {
+interface Run extends Operation, Goal {
   readonly steps: MemberStep[];
   /** What the leaders have said last. */
   readonly found: Map<PartitionId, Found>;
@@ -80,8 +72,8 @@ interface Run extends Call, Goal {
 }
 
 /** The steps to the goal, and the present members. @throws MEMBERSHIP_REFUSED, NO_LEADER */
-export async function planPartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
-  const run = newRun(call, goal);
+export async function planPartitions(operation: Operation, goal: Goal): Promise<PartitionSteps> {
+  const run = newRun(operation, goal);
   await eachOf(run, goal.partitions, (partition) => findMembers(run, partition));
   const steps = groupsOf(goal)
     .flatMap((group) => group.toSorted((a, b) => a.id - b.id))
@@ -91,8 +83,8 @@ export async function planPartitions(call: Call, goal: Goal): Promise<PartitionS
 }
 
 /** Makes the steps to the goal. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
-export async function changePartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
-  const run = newRun(call, goal);
+export async function changePartitions(operation: Operation, goal: Goal): Promise<PartitionSteps> {
+  const run = newRun(operation, goal);
   for (const group of groupsOf(goal))
     await eachOf(run, group, (partition) => changePartition(run, partition));
   return { steps: run.steps, partitions: shownMembers(run) };
@@ -104,18 +96,18 @@ export async function changePartitions(call: Call, goal: Goal): Promise<Partitio
  * @param isMeant which of those to change
  */
 export async function changeWithNewPartitions(
-  call: Call,
+  operation: Operation,
   goal: Goal,
   isMeant: (partitionId: PartitionId) => boolean = () => true,
 ): Promise<PartitionSteps> {
-  const { control } = call;
+  const { control } = operation;
   const done = new Set<PartitionId>();
   const rounds: PartitionSteps[] = [];
   for (let { partitions } = goal; partitions.length > 0; ) {
-    rounds.push(await changePartitions(call, { ...goal, partitions }));
+    rounds.push(await changePartitions(operation, { ...goal, partitions }));
     for (const { id } of partitions) done.add(id);
-    await refreshMap(control, call.limits).catch((error: unknown) => {
-      throw timedOut(call, partitionOf(control.replicas, 0), transientReason(error));
+    await refreshMap(control, operation.limits).catch((error: unknown) => {
+      throw timedOut(operation, partitionOf(control.replicas, 0), transientReason(error));
     });
     const rest = partitionIdsOf(control.cluster.map).filter((id) => !done.has(id) && isMeant(id));
     partitions = rest.map((id) => partitionOf(control.replicas, id));
@@ -139,8 +131,8 @@ function groupsOf({ partitions, isSystemFirst }: Goal): Partition[][] {
   return isSystemFirst ? [system, others] : [others, system];
 }
 
-function newRun(call: Call, goal: Goal): Run {
-  return { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+function newRun(operation: Operation, goal: Goal): Run {
+  return { ...operation, ...goal, steps: [], found: new Map(), isFailed: false };
 }
 
 function shownMembers({ partitions, found }: Run): PartitionMembers[] {

@@ -15,15 +15,10 @@ import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
 import { sendGenesis } from '../gossip/sending.ts';
+import type { Operation } from '../operation.ts';
+import { pause, roundTripLimits, transientReason } from '../operation.ts';
 import type { Control } from '../state/context.ts';
-import {
-  type Call,
-  earlierVersion,
-  findMembers,
-  pause,
-  roundTripLimits,
-  transientReason,
-} from './leader-calls.ts';
+import { earlierVersion, findMembers } from './finding.ts';
 
 /**
  * Resolves when this node knows a roster that needs no change.
@@ -33,10 +28,10 @@ import {
  * @throws what `change` throws; MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED
  */
 export async function commitRoster(
-  call: Call,
+  operation: Operation,
   change: (roster: Roster) => Roster | undefined,
 ): Promise<void> {
-  const { control } = call;
+  const { control } = operation;
   const system = partitionOf(control.replicas, 0);
   for (
     let next = change(control.cluster.roster);
@@ -45,37 +40,41 @@ export async function commitRoster(
   ) {
     const leaving = next.members.flatMap((each) => (each.phase === 'leaving' ? each.nodeId : []));
     checkUpgraded(control, leaving);
-    const { leader } = await findMembers(call, system, { missing: notCommitted });
-    const problem = await tryPropose(call, leader, next);
-    if (problem !== undefined) await pause(call, system, problem);
-    const { deadlineMs } = roundTripLimits(call);
+    const { leader } = await findMembers(operation, system, { missing: notCommitted });
+    const problem = await tryPropose(operation, leader, next);
+    if (problem !== undefined) await pause(operation, system, problem);
+    const { deadlineMs } = roundTripLimits(operation);
     while (
       problem === undefined &&
       control.cluster.roster.version < next.version &&
       nowMs(control) < deadlineMs
     )
-      await pause(call, system, notCommitted);
+      await pause(operation, system, notCommitted);
   }
 }
 
 const notCommitted = 'the new list of members is not committed';
 
 /** @returns why the leader may not have appended it */
-async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<string | undefined> {
-  const { control } = call;
+async function tryPropose(
+  operation: Operation,
+  leader: NodeId,
+  roster: Roster,
+): Promise<string | undefined> {
+  const { control } = operation;
   const system = partitionOf(control.replicas, 0);
   const nonces = [...control.cluster.genesis.admissions.values()].map(({ nonce }) => nonce);
   const lineage = roster.version === 1 ? nonces.slice(0, lineageMax) : roster.lineage;
   const data = encodeRoster({ ...roster, lineage });
   try {
     if (leader === control.settings.nodeId) {
-      await waited<CommitResult>(roundTripLimits(call), (wait) => {
+      await waited<CommitResult>(roundTripLimits(operation), (wait) => {
         const proposal = systemProposal(systemTypes.roster, data, new LocalOrigin(wait));
         submitProposal(control.replicas, system, proposal);
       });
       return undefined;
     }
-    const { refused } = await waited<ProposeResponseItem>(roundTripLimits(call), (wait) => {
+    const { refused } = await waited<ProposeResponseItem>(roundTripLimits(operation), (wait) => {
       const proposal = systemProposal(systemTypes.roster, data, { kind: 'response', wait });
       sendProposal(control.replicas, system, proposal, leader);
     });
@@ -86,11 +85,11 @@ async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<s
 }
 
 /** Waits until this node knows every change of the roster that was committed before. @throws as `findMembers` */
-export async function refreshRoster(call: Call): Promise<void> {
-  const system = partitionOf(call.control.replicas, 0);
-  const { rosterVersion } = await findMembers(call, system);
-  while (call.control.cluster.roster.version < rosterVersion)
-    await pause(call, system, 'this node does not have the newest list of members');
+export async function refreshRoster(operation: Operation): Promise<void> {
+  const system = partitionOf(operation.control.replicas, 0);
+  const { rosterVersion } = await findMembers(operation, system);
+  while (operation.control.cluster.roster.version < rosterVersion)
+    await pause(operation, system, 'this node does not have the newest list of members');
 }
 
 /**

@@ -15,7 +15,7 @@ import {
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { roundTripLimits } from '../../control/members/leader-calls.ts';
+import { roundTripLimits } from '../../control/operation.ts';
 import type { PeerCall, Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { poll, retry, retryOn, throwWithoutEffect } from '../../peers/retry.ts';

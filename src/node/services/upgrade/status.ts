@@ -5,7 +5,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { findMembers } from '../../control/members/leader-calls.ts';
+import { findMembers } from '../../control/members/finding.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { hasContact } from '../../peers/contact.ts';
 import {

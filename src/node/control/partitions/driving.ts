@@ -11,17 +11,13 @@ import { reasonOf } from '../../../typed/commands/thrown.ts';
 import { backOff, poll } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import {
-  askLeader,
-  backgroundCall,
-  type Call,
-  findMembers,
-  roundTripLimits,
-} from '../members/leader-calls.ts';
+import { commitMap } from '../map/committing.ts';
+import { askLeader, findMembers } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
+import type { Operation } from '../operation.ts';
+import { backgroundOperation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
-import { commitMap } from './committing.ts';
 import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
 
 /** Begins to drive the changes that this node does not drive yet. */
@@ -53,9 +49,9 @@ async function drive(control: Control, version: number): Promise<void> {
     const { kind, sourceId, targetId, phase } = change;
     const fields = { kind, sourceId, targetId };
     try {
-      const call = backgroundCall(control);
-      const outcome = await runPhase(call, change, failures >= silentAttemptsMax);
-      await commitMap(control, { kind: outcome, version, phase }, call.limits);
+      const operation = backgroundOperation(control);
+      const outcome = await runPhase(operation, change, failures >= silentAttemptsMax);
+      await commitMap(control, { kind: outcome, version, phase }, operation.limits);
       failures = 0;
       control.mapWork.driven.set(version, undefined);
       if (phase === 'settling') control.observe({ level: 'info', name: 'range-moved', fields });
@@ -66,42 +62,50 @@ async function drive(control: Control, version: number): Promise<void> {
         const level = isKommanderError(error) ? 'warn' : 'error';
         control.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
       }
-      await backOff(control.peers, backgroundCall(control).limits, failures++);
+      await backOff(control.peers, backgroundOperation(control).limits, failures++);
     }
   }
   control.mapWork.driven.delete(version);
 }
 
 async function runPhase(
-  call: Call,
+  operation: Operation,
   change: RangeChange,
   isStuck: boolean,
 ): Promise<'advance' | 'cancel'> {
   const { kind, phase, version, targetId } = change;
-  if (phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
+  if (phase === 'aligning') return (await tryAlign(operation, change)) ? 'advance' : 'cancel';
   if (phase === 'settling')
-    await awaitStored(call, await votersOf(call, targetId), { partitionId: targetId, version });
-  else if (kind === 'split') await makeStep(call, { ...change, kind, voters: [], learners: [] });
-  else await sealAndMerge(call, change, isStuck);
+    await awaitStored(operation, await votersOf(operation, targetId), {
+      partitionId: targetId,
+      version,
+    });
+  else if (kind === 'split')
+    await makeStep(operation, { ...change, kind, voters: [], learners: [] });
+  else await sealAndMerge(operation, change, isStuck);
   return 'advance';
 }
 
-async function sealAndMerge(call: Call, change: RangeChange, isStuck: boolean): Promise<void> {
+async function sealAndMerge(
+  operation: Operation,
+  change: RangeChange,
+  isStuck: boolean,
+): Promise<void> {
   const { version, sourceId, targetId } = change;
   try {
     // Before the seal, because writes wait from then on.
-    const voters = await votersOf(call, targetId);
-    await makeStep(call, { ...change, kind: 'seal' });
-    const holders = await awaitStored(call, voters, { partitionId: sourceId, version });
-    if (isStuck) await handOverTo(call, targetId, holders);
-    await makeStep(call, { ...change, kind: 'merge', sourceIndex: 0 });
+    const voters = await votersOf(operation, targetId);
+    await makeStep(operation, { ...change, kind: 'seal' });
+    const holders = await awaitStored(operation, voters, { partitionId: sourceId, version });
+    if (isStuck) await handOverTo(operation, targetId, holders);
+    await makeStep(operation, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
     // Replicas lack the source's state: the members may have been changed since they were aligned. If a holder
     // was lost after the merge was appended, nobody refuses: the entry just finds no quorum.
     if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
       await changePartitions(
-        { ...call, limits: roundTripLimits(call) },
-        await alignment(call, change),
+        { ...operation, limits: roundTripLimits(operation) },
+        await alignment(operation, change),
       );
     throw error;
   }
@@ -109,38 +113,41 @@ async function sealAndMerge(call: Call, change: RangeChange, isStuck: boolean): 
 
 /** A leader that lacks the source's state cannot append the merge. */
 async function handOverTo(
-  call: Call,
+  operation: Operation,
   targetId: PartitionId,
   holders: readonly NodeId[],
 ): Promise<void> {
-  const target = partitionOf(call.control.replicas, targetId);
-  const { leader } = await findMembers(call, target);
+  const target = partitionOf(operation.control.replicas, targetId);
+  const { leader } = await findMembers(operation, target);
   if (!holders.includes(leader))
-    await askLeader(call, target, leader, { settles: false, successor: holders[0] });
+    await askLeader(operation, target, leader, { settles: false, successor: holders[0] });
 }
 
 /** @returns false if the merge has met an obstacle, which may last */
-async function tryAlign(call: Call, change: RangeChange): Promise<boolean> {
-  const goal = await alignment(call, change);
+async function tryAlign(operation: Operation, change: RangeChange): Promise<boolean> {
+  const goal = await alignment(operation, change);
   if (goal.obstacle !== undefined) return false;
-  await changePartitions(call, goal);
+  await changePartitions(operation, goal);
   return true;
 }
 
-function makeStep(call: Call, request: RangeStep): Promise<void> {
-  const partition = partitionOf(call.control.replicas, stepPartitionId(request));
-  return callLeader(call.control.replicas, partition, {
+function makeStep(operation: Operation, request: RangeStep): Promise<void> {
+  const partition = partitionOf(operation.control.replicas, stepPartitionId(request));
+  return callLeader(operation.control.replicas, partition, {
     topic: stepTopic,
     request,
-    limits: roundTripLimits(call),
+    limits: roundTripLimits(operation),
   });
 }
 
 /** @throws PARTITION_BUSY they are being changed */
-async function votersOf(call: Call, partitionId: PartitionId): Promise<readonly NodeId[]> {
+async function votersOf(
+  operation: Operation,
+  partitionId: PartitionId,
+): Promise<readonly NodeId[]> {
   const { voters, isJoint } = await findMembers(
-    call,
-    partitionOf(call.control.replicas, partitionId),
+    operation,
+    partitionOf(operation.control.replicas, partitionId),
   );
   if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
   return voters;
@@ -153,12 +160,12 @@ async function votersOf(call: Call, partitionId: PartitionId): Promise<readonly 
  * @throws PARTITION_BUSY they have not for a while
  */
 async function awaitStored(
-  call: Call,
+  operation: Operation,
   voters: readonly NodeId[],
   { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
 ): Promise<NodeId[]> {
-  const { control } = call;
-  const limits = roundTripLimits(call);
+  const { control } = operation;
+  const limits = roundTripLimits(operation);
   const missing = new Set(voters);
   const isEnough = (): boolean => 2 * missing.size < voters.length;
   const isOver = (): boolean => isEnough() || !isDriver(control);

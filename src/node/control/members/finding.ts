@@ -18,51 +18,22 @@ import {
 import { sendProposal } from '../../replica/proposals/proposals.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { systemProposal } from '../../replica/state/proposals.ts';
-import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
-import { formingReason } from '../../shared/forming-reason.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { waited } from '../../shared/wait.ts';
+import type { Operation } from '../operation.ts';
+import {
+  checkRunning,
+  isOver,
+  pause,
+  roundTripLimits,
+  timedOut,
+  transientReason,
+} from '../operation.ts';
 import type { Control } from '../state/context.ts';
-
-/** A running call. */
-export interface Call {
-  readonly control: Control;
-  readonly limits: WaitLimits;
-  /** Before that, the partitions are only asked for their members. */
-  readonly isChanging: boolean;
-}
-
-type Limited = Pick<Call, 'control' | 'limits'>;
 
 /** The present members, and the node that leads them. */
 export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnswer {
   readonly leader: NodeId;
-}
-
-/** Election timeouts after which work without a caller ends, to tell why it waits and to begin again. */
-const backgroundElections = 10;
-
-/** A call that the node makes by itself. */
-export function backgroundCall(control: Control, signal?: AbortSignal): Call {
-  const deadlineMs = nowMs(control) + backgroundElections * control.settings.electionMs;
-  return { control, limits: { deadlineMs, signal }, isChanging: true };
-}
-
-/** The limits of one write within the call. */
-export function writeLimits(call: Limited): WaitLimits {
-  return within(call, call.control.settings.proposalTimeoutMs);
-}
-
-/** The limits of one question within the call. */
-export function roundTripLimits(call: Limited): WaitLimits {
-  return within(call, 2 * call.control.settings.electionMs);
-}
-
-function within(
-  { control, limits: { deadlineMs, signal } }: Limited,
-  timeoutMs: number,
-): WaitLimits {
-  return { deadlineMs: Math.min(deadlineMs, nowMs(control) + timeoutMs), signal };
 }
 
 export const moreSteps = 'not all steps are made';
@@ -73,11 +44,11 @@ export const moreSteps = 'not all steps are made';
  * @param options `missing` is what the change waits for: the reason when there is no time left for this question
  */
 export async function findMembers(
-  call: Call,
+  operation: Operation,
   partition: Partition,
   options: { readonly missing?: string | undefined; readonly settles?: boolean } = {},
 ): Promise<Found> {
-  const { control } = call;
+  const { control } = operation;
   const { missing = moreSteps, settles = false } = options;
   const { replicas, peers } = control;
   let isFirst = true;
@@ -86,11 +57,12 @@ export async function findMembers(
   const ask = async (nodeId: NodeId): Promise<Found> => {
     // While no node knows a leader that can be asked, an election needs time.
     if (miss !== undefined && !isAskable(control, miss.leader))
-      await pause(call, partition, miss.reason);
+      await pause(operation, partition, miss.reason);
     checkSearchable(control, partition);
-    const heard = await askLeader(call, partition, nodeId, { settles, successor: undefined });
+    const heard = await askLeader(operation, partition, nodeId, { settles, successor: undefined });
     if ('voters' in heard) return heard;
-    if (isFirst && call.isChanging && isOver(call)) throw timedOut(call, partition, missing);
+    if (isFirst && operation.isChanging && isOver(operation))
+      throw timedOut(operation, partition, missing);
     isFirst = false;
     miss = heard;
     // The search goes on after silence too: a node that was removed may know an earlier leader for ever.
@@ -105,8 +77,9 @@ export async function findMembers(
       if (!isKommanderError(error, 'NO_LEADER') && !isKommanderError(error, 'NOT_LEADER'))
         throw error;
     }
-    if (isFirst && call.isChanging && isOver(call)) throw timedOut(call, partition, missing);
-    await pause(call, partition, miss?.reason ?? 'no other node is connected');
+    if (isFirst && operation.isChanging && isOver(operation))
+      throw timedOut(operation, partition, missing);
+    await pause(operation, partition, miss?.reason ?? 'no other node is connected');
   }
 }
 
@@ -128,13 +101,13 @@ interface NoAnswer {
 
 /** @throws MEMBERSHIP_REFUSED the node does not know the question */
 export async function askLeader(
-  call: Call,
+  operation: Operation,
   partition: Partition,
   asked: NodeId,
   question: LeaderQuestion,
 ): Promise<Found | NoAnswer> {
-  const { control } = call;
-  const limits = roundTripLimits(call);
+  const { control } = operation;
+  const limits = roundTripLimits(operation);
   let response: ProposeResponseItem;
   try {
     if (asked === control.settings.nodeId)
@@ -172,75 +145,4 @@ export function earlierVersion({ id }: Partition, nodeId: NodeId): KommanderErro
 
 function foundAt(leader: NodeId, { id: partitionId }: Partition, answer: LeaderAnswer): Found {
   return { partitionId, leader, ...answer };
-}
-
-/**
- * The message of an error that another attempt may not meet. That includes UNKNOWN_NODE: a leader may not have heard of a new node yet.
- *
- * @throws any other error
- */
-export function transientReason(error: unknown): string {
-  if (isKommanderError(error) && (error.retryable || error.code === 'UNKNOWN_NODE'))
-    return error.message;
-  throw error;
-}
-
-/**
- * Lets a part of an election timeout pass.
- *
- * @param reason what is missing, for the error when the time is over
- * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the time is over
- * @throws ABORTED, NODE_CLOSED
- */
-export async function pause(call: Call, partition: Partition, reason: string): Promise<void> {
-  const { control, limits } = call;
-  const { tickMs, electionMs, clock } = control.settings;
-  const restMs = Math.max(0, limits.deadlineMs - nowMs(control));
-  const pauseMs = Math.min(restMs, Math.max(tickMs, electionMs / 10));
-  await waited<void>(limits, (wait) => {
-    clock.setTimer(pauseMs, () => wait.succeed());
-  });
-  if (isOver(call)) throw timedOut(call, partition, reason);
-  checkRunning(control);
-}
-
-/** A node that has stopped has no timer any more, which would end a wait. */
-function checkRunning(control: Control): void {
-  const { nodeId } = control.settings;
-  if (control.node.state === 'forming' || control.node.state === 'running') return;
-  throw (
-    control.node.failure ??
-    new KommanderError('this node closes; what was done stays, call another node to continue', {
-      code: 'NODE_CLOSED',
-      details: { nodeId },
-    })
-  );
-}
-
-export function isOver({ control, limits }: Call): boolean {
-  return nowMs(control) >= limits.deadlineMs;
-}
-
-export function timedOut(
-  { control, isChanging }: Call,
-  { id }: Partition,
-  reason: string,
-): KommanderError {
-  const lost = [...control.peers.replicaIds.keys()].filter(
-    (nodeId) => nodeId !== control.settings.nodeId && !isConnected(control.peers, nodeId),
-  );
-  const why =
-    formingReason(control) ??
-    (lost.length === 0
-      ? reason
-      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`);
-  return isChanging
-    ? new KommanderError(
-        `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,
-        { code: 'MEMBERSHIP_TIMEOUT', details: { partitionId: id, reason } },
-      )
-    : new KommanderError(
-        `no leader of partition ${id} told its members in time: ${why}; nothing was changed, try again`,
-        { code: 'NO_LEADER', details: { partitionId: id } },
-      );
 }

@@ -31,16 +31,12 @@ import { guard } from '../../replica/turns.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { encodeDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
-import {
-  backgroundCall,
-  type Call,
-  type Found,
-  findMembers,
-  pause,
-  roundTripLimits,
-} from '../members/leader-calls.ts';
+import { refreshMap } from '../map/committing.ts';
+import type { Found } from '../members/finding.ts';
+import { findMembers } from '../members/finding.ts';
+import type { Operation } from '../operation.ts';
+import { backgroundOperation, pause, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
-import { refreshMap } from './committing.ts';
 
 /** Replicas whose leaders are asked at a time. */
 const doubtedMax = 16;
@@ -96,11 +92,15 @@ async function examine(control: Control, partition: Partition): Promise<void> {
   const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
   control.mapWork.doubted.add(partition);
   try {
-    const call = { control, limits: roundTripLimits(backgroundCall(control)), isChanging: false };
-    const found = await findRemoval(call, partition);
+    const operation = {
+      control,
+      limits: roundTripLimits(backgroundOperation(control)),
+      isChanging: false,
+    };
+    const found = await findRemoval(operation, partition);
     if (found === undefined) return;
     // An unfinished split or merge may count on this replica's state.
-    await refreshMap(control, call.limits);
+    await refreshMap(control, operation.limits);
     if (
       isRetired(control.cluster.map, partition.id) ||
       changeOf(control.cluster.map, partition.id) !== undefined
@@ -121,15 +121,15 @@ async function examine(control: Control, partition: Partition): Promise<void> {
 }
 
 /** The members, if this node is not among them, and a quorum of them has stored that. */
-async function findRemoval(call: Call, partition: Partition): Promise<Found | undefined> {
+async function findRemoval(operation: Operation, partition: Partition): Promise<Found | undefined> {
   // Settling takes an entry, so the first question does without.
   for (let settles = false; ; settles = true) {
-    const found = await findMembers(call, partition, { settles });
+    const found = await findMembers(operation, partition, { settles });
     const { voters, learners, isJoint, isSettled } = found;
-    if (isJoint || [...voters, ...learners].includes(call.control.settings.nodeId))
+    if (isJoint || [...voters, ...learners].includes(operation.control.settings.nodeId))
       return undefined;
     if (isSettled) return found;
-    if (settles) await pause(call, partition, 'the members are not settled');
+    if (settles) await pause(operation, partition, 'the members are not settled');
   }
 }
 

@@ -7,8 +7,10 @@ import { isJoining, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { takesCalls } from '../../peers/calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
-import { type Call, type Found, findMembers } from '../members/leader-calls.ts';
+import type { Found } from '../members/finding.ts';
+import { findMembers } from '../members/finding.ts';
 import type { Goal } from '../members/partition-steps.ts';
+import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 export interface Alignment extends Goal {
@@ -18,12 +20,12 @@ export interface Alignment extends Goal {
 
 /** The goal of giving the source the members of the target. @throws as `findMembers` */
 export async function alignment(
-  call: Call,
+  operation: Operation,
   { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
 ): Promise<Alignment> {
-  const { control } = call;
-  const target = await findMembers(call, partitionOf(control.replicas, targetId));
-  const source = await findMembers(call, partitionOf(control.replicas, sourceId));
+  const { control } = operation;
+  const target = await findMembers(operation, partitionOf(control.replicas, targetId));
+  const source = await findMembers(operation, partitionOf(control.replicas, sourceId));
   return {
     partitions: [partitionOf(control.replicas, sourceId)],
     roles: alignedRoles(control, { source, target }),

@@ -2,7 +2,7 @@
 // that no leader gives it a role any more; the partitions let it go (`partition-steps.ts`); the roster drops it, and it
 // stops. Each step begins with what is true then, so the same call continues after any interruption.
 
-import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import {
   isJoining,
   memberNamed,
@@ -10,25 +10,26 @@ import {
   type RosterMember,
   withoutMembers,
   withPhases,
-} from '../../../cluster/roster.ts';
-import { checkedWanted, rolesAmong, type WantedRole } from '../../../cluster/wanted-members.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { SetMembersResult } from '../../shared/api/node.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
-import { changePlaced, placedGoal } from '../balance/placing.ts';
-import { refreshMap } from '../map/committing.ts';
-import type { Control } from '../state/context.ts';
-import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
+} from '../../cluster/roster.ts';
+import { checkedWanted, rolesAmong, type WantedRole } from '../../cluster/wanted-members.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { partitionOf } from '../replica/replicas.ts';
+import type { SetMembersResult } from '../shared/api/node.ts';
+import { badArgument } from '../shared/bad-argument.ts';
+import type { WaitLimits } from '../shared/wait.ts';
+import { changePlaced, placedGoal } from './balance/placing.ts';
+import { refreshMap } from './map/committing.ts';
 import {
   changePartitions,
   type Goal,
   type PartitionSteps,
   planPartitions,
-} from './partition-steps.ts';
-import { checkUpgraded, commitRoster, refreshRoster } from './roster-changes.ts';
+} from './members/partition-steps.ts';
+import { checkUpgraded, commitRoster, refreshRoster } from './members/roster-changes.ts';
+import type { Operation } from './operation.ts';
+import { pause, timedOut, writeLimits } from './operation.ts';
+import type { Control } from './state/context.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;
@@ -56,9 +57,9 @@ export async function setMembers(
       'partitions',
       "a node is removed from all of them; the role 'none' takes it out of some",
     );
-  const call: Call = { control, limits: request, isChanging: true };
+  const operation: Operation = { control, limits: request, isChanging: true };
   // A partition without a leader is found out soon, before anything is changed.
-  const asking: Call = { control, limits: writeLimits(call), isChanging: false };
+  const asking: Operation = { control, limits: writeLimits(operation), isChanging: false };
   const hasUnknown = [...wanted.named.keys()].some(
     (nodeId) => !control.peers.replicaIds.has(nodeId),
   );
@@ -85,12 +86,12 @@ export async function setMembers(
   const plan = await planPartitions(asking, goal);
   if (request.isPlan) return { ...plan, removed };
   try {
-    await awaitJoins(call, roles);
-    const marked = await markLeaving(call, roles, leaving);
+    await awaitJoins(operation, roles);
+    const marked = await markLeaving(operation, roles, leaving);
     const leavingVersion = marked.length === 0 ? undefined : control.cluster.roster.version;
     const change = isForAll ? changePlaced : changePartitions;
-    const made = await change(call, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
-    await dropLeaving(call, marked);
+    const made = await change(operation, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
+    await dropLeaving(operation, marked);
     return { ...made, removed };
   } catch (error) {
     throw unfinished(error);
@@ -108,12 +109,12 @@ function keptCounts({ partitions, steps }: PartitionSteps): Map<PartitionId, num
 }
 
 /** A node that is still getting its replicas would undo another role. */
-async function awaitJoins(call: Call, roles: Roles): Promise<void> {
-  const { control } = call;
+async function awaitJoins(operation: Operation, roles: Roles): Promise<void> {
+  const { control } = operation;
   for (const [nodeId, role] of roles) {
     while (role !== 'removed' && isJoining(memberNamed(control.cluster.roster, nodeId)))
       await pause(
-        call,
+        operation,
         partitionOf(control.replicas, 0),
         `another change is under way: ${nodeId} is still joining`,
       );
@@ -122,7 +123,7 @@ async function awaitJoins(call: Call, roles: Roles): Promise<void> {
 
 /** Any other role takes back a removal that was not finished. @returns the entries of `leaving` after that */
 async function markLeaving(
-  call: Call,
+  operation: Operation,
   roles: Roles,
   leaving: readonly RosterMember[],
 ): Promise<RosterMember[]> {
@@ -131,16 +132,16 @@ async function markLeaving(
     leaving.some(({ firstReplicaId }) => firstReplicaId === member.firstReplicaId);
   const isKept = ({ nodeId, phase }: RosterMember): boolean =>
     phase === 'leaving' && (roles.get(nodeId) ?? 'removed') !== 'removed';
-  await commitRoster(call, (roster) =>
+  await commitRoster(operation, (roster) =>
     withPhases(roster, (member) => {
       if (isLeaving(member)) return 'leaving';
       return isKept(member) ? 'member' : member.phase;
     }),
   );
-  return call.control.cluster.roster.members.filter(isLeaving);
+  return operation.control.cluster.roster.members.filter(isLeaving);
 }
 
-async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise<void> {
+async function dropLeaving(operation: Operation, marked: readonly RosterMember[]): Promise<void> {
   const without = (roster: Roster): Roster | undefined => {
     const left = marked.flatMap(({ nodeId, firstReplicaId, phaseVersion }) => {
       const member = memberNamed(roster, nodeId);
@@ -148,18 +149,18 @@ async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise
       if (member.phase === 'leaving' && member.phaseVersion === phaseVersion) return nodeId;
       // It may have replicas again.
       throw timedOut(
-        call,
-        partitionOf(call.control.replicas, 0),
+        operation,
+        partitionOf(operation.control.replicas, 0),
         `another caller has kept ${nodeId} in the cluster`,
       );
     });
     return withoutMembers(roster, left);
   };
   try {
-    await commitRoster(call, without);
+    await commitRoster(operation, without);
   } catch (error) {
     // A node that removes itself stops when it has succeeded.
-    if (without(call.control.cluster.roster) !== undefined) throw error;
+    if (without(operation.control.cluster.roster) !== undefined) throw error;
   }
 }
 

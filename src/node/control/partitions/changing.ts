@@ -2,7 +2,6 @@
 // it: once partition 0 has committed it, the cluster finishes it (`driving.ts`).
 
 import { must } from '../../../base/assert.ts';
-import { FreeKommanderError, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
 import {
   handedOver,
@@ -14,7 +13,6 @@ import {
 import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nodesOf } from '../../peers/members.ts';
-import { poll } from '../../peers/retry.ts';
 import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type {
@@ -25,19 +23,14 @@ import type {
 } from '../../shared/api/map.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, limitsOf } from '../../shared/call-options.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
-import {
-  backgroundCall,
-  type Call,
-  findMembers,
-  roundTripLimits,
-  writeLimits,
-} from '../members/leader-calls.ts';
+import { awaitFinished, checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
+import { findMembers } from '../members/finding.ts';
 import { planPartitions } from '../members/partition-steps.ts';
+import type { Operation } from '../operation.ts';
+import { backgroundOperation, roundTripLimits, writeLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
-import { checkNoEarlierMember, commitMap, refreshMap } from './committing.ts';
 import { askReplica } from './range-calls.ts';
 import { checkSameMachine } from './same-machine.ts';
 
@@ -55,10 +48,10 @@ export function partitionMethods(control: Control): PartitionMethods {
     },
     createPartition: async (options) => {
       const placement = checkedPlacement(checkedOptions(options));
-      return change(control, options, async (call) => ({
+      return change(control, options, async (operation) => ({
         kind: 'create',
         placement,
-        ...(await firstReplicas(call, placement)),
+        ...(await firstReplicas(operation, placement)),
       }));
     },
     removePartition: (partitionId, options) =>
@@ -94,13 +87,17 @@ function splitHash(control: Control, at: unknown): number | undefined {
 async function change(
   control: Control,
   options: PartitionChangeOptions | undefined,
-  commandOf: (call: Call) => Command | Promise<Command>,
+  commandOf: (operation: Operation) => Command | Promise<Command>,
 ): Promise<PartitionChange> {
   const { plan: isPlan = false, ...given } = checkedOptions(options);
   if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
   const limits = limitsOf(control.replicas, given, changeMsMax);
   // A partition without a leader is found out soon, before anything is changed.
-  const asking: Call = { control, limits: writeLimits({ control, limits }), isChanging: false };
+  const asking: Operation = {
+    control,
+    limits: writeLimits({ control, limits }),
+    isChanging: false,
+  };
   await refreshMap(control, asking.limits);
   checkNoEarlierMember(control);
   const command = await commandOf(asking);
@@ -119,7 +116,7 @@ async function change(
   await awaitFinished(control, limits, { partitionId, version: committed.version });
   if (command.kind === 'create') {
     // The partition exists, so its caller must get the id in any case.
-    await addLatecomers(backgroundCall(control, limits.signal), partitionId).catch(
+    await addLatecomers(backgroundOperation(control, limits.signal), partitionId).catch(
       (error: unknown) => {
         control.observe({
           level: 'warn',
@@ -169,27 +166,33 @@ function plannedChange(
 }
 
 async function plannedMembers(
-  call: Call,
+  operation: Operation,
   command: Command,
 ): Promise<Pick<PartitionChange, 'voters' | 'steps'>> {
   // A partition that has lost its quorum can still be removed.
   if (command.kind === 'remove') return { voters: [], steps: [] };
   if (command.kind === 'create')
-    return { voters: nodesOf(call.control.peers, command.voters), steps: [] };
+    return { voters: nodesOf(operation.control.peers, command.voters), steps: [] };
   if (command.kind === 'split')
-    return { voters: await ableVoters(call, command.partitionId), steps: [] };
-  const voters = await ableVoters(call, command.targetId);
-  await ableVoters(call, command.sourceId);
-  const goal = await alignment(call, command);
+    return { voters: await ableVoters(operation, command.partitionId), steps: [] };
+  const voters = await ableVoters(operation, command.targetId);
+  await ableVoters(operation, command.sourceId);
+  const goal = await alignment(operation, command);
   if (goal.obstacle !== undefined) throw partitionBusy(command.sourceId, goal.obstacle);
-  return { voters, steps: (await planPartitions(call, goal)).steps };
+  return { voters, steps: (await planPartitions(operation, goal)).steps };
 }
 
 /** The voters of a partition. @throws PARTITION_REFUSED the state machine of a connected member could not take part */
-async function ableVoters(call: Call, partitionId: PartitionId): Promise<readonly string[]> {
-  const { control } = call;
-  const { voters, learners } = await findMembers(call, partitionOf(control.replicas, partitionId));
-  const question = { request: partitionId, limits: roundTripLimits(call) };
+async function ableVoters(
+  operation: Operation,
+  partitionId: PartitionId,
+): Promise<readonly string[]> {
+  const { control } = operation;
+  const { voters, learners } = await findMembers(
+    operation,
+    partitionOf(control.replicas, partitionId),
+  );
+  const question = { request: partitionId, limits: roundTripLimits(operation) };
   const members = [...voters, ...learners];
   const replicas = await Promise.all(
     members.map((nodeId) => askReplica(control, nodeId, question)),
@@ -200,30 +203,4 @@ async function ableVoters(call: Call, partitionId: PartitionId): Promise<readonl
     throw partitionRefused(partitionId, reason);
   }
   return voters;
-}
-
-/** Waits until this node's map has `version`, and a change that began with it has ended. */
-export async function awaitFinished(
-  control: Control,
-  limits: WaitLimits,
-  { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
-): Promise<void> {
-  const rest = 'the change has begun, and the cluster finishes it by itself: see the partition map';
-  const isFinished = (): boolean =>
-    control.cluster.map.version >= version && changeAt(control.cluster.map, version) === undefined;
-  try {
-    await poll(control.peers, limits, isFinished);
-    if (isFinished()) return;
-    const details = { partitionId };
-    throw new KommanderError(`the time is over; ${rest}`, { code: 'PARTITION_TIMEOUT', details });
-  } catch (cause) {
-    if (!isKommanderError(cause) || cause.mayHaveCommitted) throw cause;
-    const { code, details } = cause;
-    throw new FreeKommanderError(`the wait has ended; ${rest}`, {
-      code,
-      details,
-      cause,
-      mayHaveCommitted: true,
-    });
-  }
 }

@@ -2,14 +2,12 @@
 // no longer needs goes.
 
 import { connectedPeers } from '../../peers/table.ts';
-import { isFollowing } from '../../replica/lag/lagging.ts';
 import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
 import { stopStrandedLenders } from '../../replica/ranges/loans.ts';
 import { storeRanges } from '../../replica/ranges/storing.ts';
-import { partitionOf } from '../../replica/replicas.ts';
 import { sendGenesis } from '../gossip/sending.ts';
+import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
-import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';
 import { dropRetired, releaseStrays } from './releasing.ts';
 
@@ -27,15 +25,6 @@ export function tickMap(control: Control): void {
   repeatVersion(control);
   stopStrandedLenders(control.replicas);
   releaseStrays(control);
-}
-
-/** Fetches a newer map. A replica of partition 0 that follows a leader gets the same from its log, in far fewer bytes. */
-export function followMap(control: Control): void {
-  if (
-    control.node.state === 'running' &&
-    !isFollowing(control.replicas, partitionOf(control.replicas, 0))
-  )
-    void fetchMap(control);
 }
 
 function repeatVersion(control: Control): void {
