@@ -20,6 +20,7 @@ export {
   type BackupState,
   backupFailure,
 } from './node/services/backup/format.ts';
+export { findingsMetric } from './node/services/metrics/collecting.ts';
 export { hashOfKey } from './node/services/routing/route.ts';
 export type {
   BalanceReport,

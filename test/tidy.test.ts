@@ -45,7 +45,7 @@ const publicEntries = Object.values(manifest.exports).flatMap(
   (target) => /^\.\/dist\/(.*)\.js$/.exec(target)?.[1] ?? [],
 );
 
-/** Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file. */
+/** Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file, `client/protocol/` that folder. */
 const borders: Readonly<Record<string, readonly string[]>> = {
   base: [],
   raft: ['base'],
@@ -64,23 +64,15 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
   recipes: ['index'],
   dashboard: ['index', 'server'],
+  // The library only as users import it, and stores only through one file. The rest knows nothing of
+  // Raft: utilities, the clock, HTTP and TLS, and the format that the server shares with its client.
   server: [
+    ...publicEntries,
+    'offline/index',
     'base',
-    'client',
-    'index',
-    'offline',
-    'ports',
-    'raft/types',
-    'time',
-    'wal',
-    'transport',
-    'discovery',
+    'time/system-clock',
     'net/index',
-    'node/shared/wording',
-    'node/services/metrics/collecting',
-    'node/services/metrics/table',
-    'node/services/diagnosis/thresholds',
-    'node/control/joining/questions',
+    'client/protocol/',
   ],
   testing: [
     'base',
@@ -138,6 +130,19 @@ test('an import crosses only the borders of the design', () => {
       .map(({ at, target }) => `${at} imports ${target}`),
   );
   expectNone(offenders);
+});
+
+test('the server uses the library through its public entries and src/offline alone', () => {
+  const server = { path: 'src/server/main.ts', lines: [] };
+  const reachable = code
+    .map((file) => file.path)
+    .filter((target) => !/^src\/(?:server|base|client\/protocol)\//.test(target))
+    .filter((target) => mayImport(server, target) && !publicEntries.includes(target.slice(4, -3)));
+  assert.deepEqual(reachable, [
+    'src/net/index.ts',
+    'src/offline/index.ts',
+    'src/time/system-clock.ts',
+  ]);
 });
 
 test('pure folders import nothing of Node and no package', () => {
@@ -286,7 +291,8 @@ function mayImport(file: SourceFile, target: string): boolean {
   const from = folderOf(file);
   const to = folderOf({ path: target, lines: [] });
   const allowed = borders[from] ?? [];
-  return from === to || allowed.includes(to) || allowed.includes(target.slice(4, -3));
+  const names = [to, target.slice(4, -3), `${path.posix.dirname(target).slice(4)}/`];
+  return from === to || names.some((name) => allowed.includes(name));
 }
 
 function resolveImport(file: SourceFile, target: string): string {

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { utf8Bytes } from '../base/bytes.ts';
+import { keyRoutings } from '../base/node-limits.ts';
 import {
   brokenRuleOf,
   evenRanges,
@@ -12,7 +13,6 @@ import {
   hashOfBytes,
   hashOfKey,
   jumpHash,
-  keyRoutings,
   partitionOfHash,
   partitionOfKey,
   prefixOf,

@@ -4,6 +4,7 @@
 
 import { assert, must } from '../base/assert.ts';
 import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
+import type { keyRoutings } from '../base/node-limits.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
@@ -26,7 +27,6 @@ export interface HashRange extends Hashes {
   readonly partitionId: PartitionId;
 }
 
-export const keyRoutings = ['key', 'prefix'] as const;
 /**
  * Which part of a key decides its partition: the whole key, or the part before the last `/`, so that `a/b` and `a/c` are
  * in the same partition as `a`.

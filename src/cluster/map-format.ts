@@ -14,13 +14,8 @@ import {
   versioned,
   whole,
 } from '../base/codec.ts';
-import {
-  brokenRuleOf,
-  type Hashes,
-  keyRoutings,
-  partitionCountMax,
-  partitionIdMax,
-} from './hash-ranges.ts';
+import { keyRoutings, memberCountMax } from '../base/node-limits.ts';
+import { brokenRuleOf, type Hashes, partitionCountMax, partitionIdMax } from './hash-ranges.ts';
 import type { MapCommand } from './map-commands.ts';
 import {
   type FirstReplicas,
@@ -34,7 +29,6 @@ import {
   type RangeChange,
   type Site,
 } from './partition-map.ts';
-import { memberCountMax } from './roster.ts';
 
 /** The part of one partition's log in a split or merge. */
 export type RangeStep =

@@ -6,12 +6,11 @@
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
+import type { memberRoles } from '../base/node-limits.ts';
 import type { MembershipChange } from '../ports/calls.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
-/** What a node is in a partition. `none`: it has no replica. */
-export const memberRoles = ['voter', 'learner', 'none'] as const;
 export type MemberRole = (typeof memberRoles)[number];
 
 /** The members of a partition. */

@@ -3,13 +3,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../base/assert.ts';
+import { memberCountMax } from '../base/node-limits.ts';
 import { seededRandom } from '../base/random.ts';
 import {
   committedRoster,
   decodeRoster,
   encodeRoster,
   isRemoved,
-  memberCountMax,
   memberNamed,
   nextReplicaId,
   type Roster,

@@ -4,6 +4,7 @@
 
 import { assert } from '../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
+import { memberCountMax } from '../base/node-limits.ts';
 import type { Timestamp } from '../ports/clock.ts';
 import type { Endpoint, NodeId } from '../ports/node-id.ts';
 import type { ReplicaId } from '../raft/types.ts';
@@ -42,9 +43,6 @@ export interface Roster {
   /** Ascending by node id. */
   readonly members: readonly RosterMember[];
 }
-
-/** The highest number of nodes in a cluster. */
-export const memberCountMax = 1_024;
 
 export const lineageMax = 8;
 

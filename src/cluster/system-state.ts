@@ -3,6 +3,7 @@
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { decode, encode } from '../base/codec.ts';
+import { memberCountMax } from '../base/node-limits.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { ReplicaId } from '../raft/types.ts';
 import {
@@ -14,14 +15,7 @@ import {
 } from './hash-ranges.ts';
 import { checkedMap, mapCodec } from './map-format.ts';
 import { firstMap, type PartitionMap } from './partition-map.ts';
-import {
-  decodeRoster,
-  encodeRoster,
-  memberCountMax,
-  nextReplicaId,
-  plainMember,
-  type Roster,
-} from './roster.ts';
+import { decodeRoster, encodeRoster, nextReplicaId, plainMember, type Roster } from './roster.ts';
 
 /** A member with an emptied disk returns as a new replica. */
 export interface Readmission {

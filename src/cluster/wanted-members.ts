@@ -1,8 +1,9 @@
 // Checks what a caller of `setMembers` wants, which may come from another program, and applies it to a roster.
 
 import { KommanderError } from '../base/errors.ts';
+import { memberRoles } from '../base/node-limits.ts';
 import type { NodeId } from '../ports/node-id.ts';
-import { type MemberRole, memberRoles } from './member-plan.ts';
+import type { MemberRole } from './member-plan.ts';
 
 /** A role in the partitions, or `removed`: the node loses its replicas and leaves the cluster for good. */
 export type WantedRole = MemberRole | 'removed';

@@ -7,7 +7,6 @@ export type {
   MemberAnswer,
   NewcomerAnswer,
 } from '../node/control/gossip/direct-requests.ts';
-export { nodeOptionTable } from '../node/shared/options.ts';
 export type { StoreDamage } from '../wal/closed/store-reader.ts';
 export type { StoreSurvey, SurveyedPartition } from '../wal/closed/store-survey.ts';
 export { dataNamesIn } from '../wal/directory/ignored-names.ts';

@@ -20,14 +20,13 @@ import { directoryFiles } from './directory/node-files.ts';
 import { importSqlite } from './directory/node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat, storePath } from './directory/store-directory.ts';
 import { lockStore, type WriterLock } from './directory/store-lock.ts';
-import type { CollectedEntries } from './engine/collected-entries.ts';
-import { collectRun } from './engine/collected-entries.ts';
+import { type CollectedEntries, collectRun } from './engine/collected-entries.ts';
 import { decoded, missing } from './engine/damage.ts';
 import { encodeBase, encodeBatchMark, encodeHardState, encodeMeta } from './engine/record.ts';
-import type { IndexedPartition } from './engine/run-index.ts';
 import {
   copyRunIndex,
   emptyRunIndex,
+  type IndexedPartition,
   positionsOf,
   type RunIndex,
   removeFrom,

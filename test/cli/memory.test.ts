@@ -5,10 +5,9 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { NodeReport } from '../../src/index.ts';
-import { fullnessMarks, memoryShares } from '../../src/node/shared/memory/limits.ts';
 import { storedStates } from '../../src/offline/stores/state-sizes.ts';
 import { statusTable } from '../../src/server/cli/text/status.ts';
-import { judgeHeap, judgeMemory, judgeRoom, shares } from '../../src/server/doctor/memory.ts';
+import { judgeHeap, judgeMemory, judgeRoom } from '../../src/server/doctor/memory.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { singleServer } from '../server/in-process.ts';
 import { eventually, isReady, serveOptions } from '../server/support.ts';
@@ -95,8 +94,6 @@ test('before a start, the heap and the snapshots are held against the memory', (
     [verdictFor(270), verdictFor(270, 300 * mib), verdictFor(280), verdictFor(760)],
     ['ok', 'warning', 'warning', 'failed'],
   );
-  const { residentFull: full, lastSafe } = memoryShares;
-  assert.deepEqual(shares, { full, nearly: fullnessMarks.nearlyFull, lastSafe });
   assert.equal(judgeHeap(limits).verdict, 'ok');
   const { verdict, nextStep = '' } = judgeHeap({ ...limits, heapBytes: 900 * mib });
   assert.equal(verdict, 'warning');

@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { thresholds } from '../../src/base/thresholds.ts';
 import { partitionIdsMax } from '../../src/node/services/diagnosis/partition-rules.ts';
-import { thresholds } from '../../src/node/services/diagnosis/thresholds.ts';
 import { pagePartitionsMax } from '../../src/node/services/diagnosis/topics.ts';
 import type { Finding } from '../../src/node/shared/api/diagnosis.ts';
 import { messageLengthMax } from '../../src/node/shared/wording.ts';

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { thresholds } from '../../src/base/thresholds.ts';
 import { defineMachine } from '../../src/index.ts';
 import { bugLogLimits } from '../../src/node/services/diagnosis/bugs.ts';
-import { thresholds } from '../../src/node/services/diagnosis/thresholds.ts';
 import { warnedNamesMax } from '../../src/node/shared/unknown-options.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 

@@ -5,6 +5,7 @@ import { globSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { isNearlyFull } from '../../src/base/thresholds.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import {
   type ClusterOverview,
@@ -14,7 +15,6 @@ import {
   type NodeOptions,
   openNode,
 } from '../../src/index.ts';
-import { isNearlyFull } from '../../src/node/services/diagnosis/thresholds.ts';
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
 import { writeCertificates } from '../../src/server/certificates/certificates.ts';
 import { lineageOf, pathOf, treeOf } from '../../src/server/cli/command.ts';

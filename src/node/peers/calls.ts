@@ -11,8 +11,7 @@ import { takeRequestId } from '../shared/lifecycle.ts';
 import { type WaitLimits, waited } from '../shared/wait.ts';
 import type { Peers } from './context.ts';
 import { peerHas } from './features.ts';
-import type { PeerTable } from './table.ts';
-import { isTakingPart } from './table.ts';
+import { isTakingPart, type PeerTable } from './table.ts';
 
 /** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
 const upkeepCallsMax = 1_024;

@@ -1,7 +1,7 @@
 // Says whom a node waits for before its cluster has formed. "No leader" would mislead: a majority is not enough to form one.
 
+import { listed } from '../../base/wording.ts';
 import type { Shared } from './context.ts';
-import { listed } from './wording.ts';
 
 /** Undefined once the cluster has formed. */
 export function formingReason({

@@ -3,6 +3,7 @@
 
 import { nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
+import { memberCountMax, servedRows } from '../../base/node-limits.ts';
 import {
   aFlag,
   aFunction,
@@ -15,11 +16,7 @@ import {
   timerMsMax,
   type WithDefaults,
 } from '../../base/option-table.ts';
-import { ownGeneration } from '../../base/release.ts';
-import { keyRoutings } from '../../cluster/hash-ranges.ts';
-import { memberRoles } from '../../cluster/member-plan.ts';
 import { mapLimits } from '../../cluster/partition-map.ts';
-import { memberCountMax } from '../../cluster/roster.ts';
 import type { Discovery } from '../../ports/discovery.ts';
 import { guardedObserver, silentObserver } from '../../ports/observer.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
@@ -84,12 +81,12 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
     expected: `true, or a list of at most ${memberCountMax} endpoints, such as ['a.example:8001']`,
     accepts: (join) => join === true || areJoinEndpoints(join),
   },
-  joinAs: { choices: memberRoles, byDefault: 'voter' },
-  bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
+  joinAs: servedRows.joinAs,
+  bootstrapExpect: servedRows.bootstrapExpect,
   joinTimeoutMs: { min: 1, max: timerMsMax, byDefault: 600_000 },
-  partitions: { min: 1, max: 65_535, byDefault: 1 },
-  keyRouting: { choices: keyRoutings },
-  replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },
+  partitions: servedRows.partitions,
+  keyRouting: servedRows.keyRouting,
+  replicationFactor: servedRows.replicationFactor,
   balance: aFlag,
   zone: aName,
   labels: { expected: labelsRule, accepts: areLabels, byDefault: [] },
@@ -112,14 +109,9 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
     deriveDefault: () => ({}),
   },
   evidenceDirectory: aPath('the path of a directory'),
-  tickMs: { min: 5, max: 10_000, byDefault: 50 },
+  tickMs: servedRows.tickMs,
   heartbeatTicks: { min: 1, max: 1_000, byDefault: 1 },
-  electionTicks: {
-    min: 3,
-    max: 10_000,
-    byDefault: 20,
-    atLeast: { option: 'heartbeatTicks', times: 3 },
-  },
+  electionTicks: servedRows.electionTicks,
   electionPriority: { min: 0, max: priorityMax, byDefault: priorityMax },
   entryBytesMax: { min: 1, max: 16 * mib, byDefault: mib + 4 * kib },
   appendBytesMax: { min: kib, max: 16 * mib, byDefault: mib },
@@ -134,10 +126,10 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
     atLeast: { option: 'entryBytesMax' },
   },
   proposalTimeoutMs: { min: 1, max: timerMsMax, byDefault: 5_000 },
-  sessionMs: { min: 100, max: timerMsMax, byDefault: 300_000 },
-  sessionsMax: { min: 1, max: 1_000_000, byDefault: 100_000 },
-  holdGeneration: { min: 1, max: ownGeneration, byDefault: ownGeneration },
-  checkpointBytes: { min: 0, max: tib, byDefault: 64 * mib },
+  sessionMs: servedRows.sessionMs,
+  sessionsMax: servedRows.sessionsMax,
+  holdGeneration: servedRows.holdGeneration,
+  checkpointBytes: servedRows.checkpointBytes,
   checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: 250_000 },
   trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
   trailingBytes: {
@@ -149,11 +141,11 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   },
   snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },
   snapshotBytesPerSecond: { min: 64 * kib, max: tib, byDefault: 64 * mib },
-  snapshotsFrom: { choices: ['leader', 'followers'], byDefault: 'leader' },
+  snapshotsFrom: servedRows.snapshotsFrom,
   logOnlyCompaction: { choices: ['slowest', 'checkpoint'], byDefault: 'slowest' },
   memoryGuard: { ...aFlag, byDefault: true },
-  memoryBytesMax: { min: 0, max: tib, byDefault: 0 },
-  quotaBytes: { min: 0, max: tib, byDefault: 0 },
+  memoryBytesMax: servedRows.memoryBytesMax,
+  quotaBytes: servedRows.quotaBytes,
   memoryGauge: {
     expected: 'an object with read()',
     accepts: (gauge) => hasMethod(gauge, 'read'),

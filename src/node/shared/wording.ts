@@ -1,82 +1,15 @@
-// The words that findings share: amounts, lists, and the findings that several rules make.
+// The findings that several rules make, and the text of what was thrown. Lists and amounts are in `base/wording.ts`.
 
 import type { NodeId } from '../../ports/transport.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { Finding } from './api/diagnosis.ts';
 
-/** Names in a list, and lines of evidence of one kind. */
-const listedMax = 5;
 /** A state machine may throw a text of any length. */
 export const messageLengthMax = 500;
 
 /** The beginning of a text, or of the message of what was thrown. */
 export function messageText(thrown: unknown): string {
   return reasonOf(thrown).slice(0, messageLengthMax).toWellFormed();
-}
-
-/** `a, b and c`, or the first few and the number of the others. */
-export function listed(names: readonly (string | number)[]): string {
-  if (names.length > listedMax + 1)
-    return `${names.slice(0, listedMax).join(', ')} and ${figure(names.length - listedMax)} more`;
-  return names.length < 2 ? names.join() : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
-}
-
-/** The warning of two voters. @param subject with its verb: "partition 1 has" */
-export function twoVotersText(subject: string): string {
-  return `${subject} two voters, which survive no failure: writes and reads stop when either node does`;
-}
-
-export const twoVotersAdvice = 'Add a third voter; with a replication factor, make it 3 or more.';
-
-/** The same for some partitions; undefined for none. */
-export function twoVotersIn(partitionIds: readonly number[]): string | undefined {
-  if (partitionIds.length === 0) return undefined;
-  const ids = listed(partitionIds);
-  return twoVotersText(
-    partitionIds.length === 1 ? `partition ${ids} has` : `partitions ${ids} have`,
-  );
-}
-
-/** The first few of the different lines. */
-export function few(lines: readonly string[]): string[] {
-  return [...new Set(lines)].slice(0, listedMax);
-}
-
-export function entriesText(count: number): string {
-  return count === 1 ? '1 entry' : `${figure(count)} entries`;
-}
-
-export function durationText(ms: number): string {
-  if (ms < 2_000) return `${Math.round(ms)} ms`;
-  if (ms < 120_000) return `${Math.round(ms / 1_000)} s`;
-  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
-  if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
-  return `${Math.round(ms / 86_400_000)} days`;
-}
-
-export function sizeText(bytes: number): string {
-  if (bytes < 1_048_576) return `${Math.ceil(bytes / 1_024)} KiB`;
-  const mib = bytes / 1_048_576;
-  return mib < 1_024 ? `${Math.round(mib)} MiB` : `${(mib / 1_024).toFixed(1)} GiB`;
-}
-
-export function timeText(wallMs: number): string {
-  return new Date(wallMs).toISOString().replace(/\.\d+Z$/, 'Z');
-}
-
-function figure(count: number): string {
-  return String(count).replace(/\B(?=(\d{3})+$)/g, ',');
-}
-
-export function emptiedFinding(nodeId: NodeId, evidence: readonly string[]): Finding {
-  return {
-    cause: 'directory-emptied',
-    severity: 'critical',
-    nodeId,
-    summary: `node ${nodeId} is refused: its data directory is empty, but it had data`,
-    evidence,
-    nextStep: `If its volume is not mounted, mount it and restart the node. If the data is gone, run \`kommander members readmit ${nodeId}\` at another node.`,
-  };
 }
 
 export function otherDirectoryFinding(nodeId: NodeId, evidence: readonly string[]): Finding {

@@ -1,6 +1,6 @@
 // Judges whether the cluster that peers describe would take a node with these options and this directory.
 
-import { listed, twoVotersAdvice, twoVotersText } from '../../node/shared/wording.ts';
+import { listed, twoVotersAdvice, twoVotersText } from '../../base/wording.ts';
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
 import { clusterOptionsOf } from '../options/cluster.ts';
 import { memberItems } from '../options/discovery.ts';

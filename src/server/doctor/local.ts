@@ -3,7 +3,7 @@
 
 import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { listed } from '../../node/shared/wording.ts';
+import { listed } from '../../base/wording.ts';
 import { type Address, lookUpNodes, type Reply } from '../../offline/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { tokenVariable } from '../input/client-variables.ts';

@@ -3,19 +3,14 @@
 
 import { freemem, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
+import { fullnessMarks, memoryShares } from '../../base/thresholds.ts';
+import { listed, sizeText } from '../../base/wording.ts';
 import type { Finding, NodeReport, StateSize } from '../../index.ts';
-import { listed, sizeText } from '../../node/shared/wording.ts';
 import { storedStates } from '../../offline/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { memoryText } from '../terminal/memory-text.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
 import type { DirectoryState } from './directory.ts';
-
-/**
- * A node refuses puts at `full` of its memory, warns at `nearly` of that, and gives up its start at `lastSafe`. A test keeps
- * these equal to the node's own.
- */
-export const shares = { full: 0.85, nearly: 0.8, lastSafe: 0.92 } as const;
 
 const mib = 1_048_576;
 /** About the resident memory of a server that has only restored its snapshots. */
@@ -68,7 +63,7 @@ export async function checkMemory(options: ServeOptions, state: DirectoryState):
 /** V8 collects garbage by its own limit, so a heap that is too large outgrows the memory without holding any data. */
 export function judgeHeap({ heapBytes, memoryBytes }: MemoryLimits): Check {
   const found = `a heap of ${sizeText(heapBytes)} in ${sizeText(memoryBytes)} of memory, as this shell has them`;
-  if (heapBytes <= shares.full * memoryBytes) return ok('memory', found);
+  if (heapBytes <= memoryShares.residentFull * memoryBytes) return ok('memory', found);
   const [oldMib, semiMib] = [2, 64].map((parts) => Math.ceil(memoryBytes / parts / mib));
   const flags = `--max-old-space-size=${oldMib} --max-semi-space-size=${semiMib}`;
   return warning(
@@ -90,12 +85,12 @@ export function judgeRoom(states: readonly StateSize[], limits: MemoryLimits): C
       ? 'without snapshots'
       : `with its snapshots of ${sizeText(storedBytes)} (${sizesText(states)})`;
   const found = `${what} the node needs about ${sizeText(leastBytes)} to ${sizeText(likelyBytes)} of ${sizeText(availableBytes)}`;
-  const step = `Give it ${sizeText(likelyBytes / shares.full / shares.nearly)} or more: see its container, other processes and --memory-bytes-max.`;
-  if (leastBytes >= shares.lastSafe * availableBytes)
+  const step = `Give it ${sizeText(likelyBytes / memoryShares.residentFull / fullnessMarks.nearlyFull)} or more: see its container, other processes and --memory-bytes-max.`;
+  if (leastBytes >= memoryShares.lastSafe * availableBytes)
     return failed('memory', `${found}: too much for a start`, step);
-  if (likelyBytes >= shares.full * availableBytes)
+  if (likelyBytes >= memoryShares.residentFull * availableBytes)
     return warning('memory', `${found}: it may be full, or not start`, step);
-  if (storedBytes < shares.nearly * quotaBytes) return ok('memory', found);
+  if (storedBytes < fullnessMarks.nearlyFull * quotaBytes) return ok('memory', found);
   return warning(
     'memory',
     `${found}; its quota of ${sizeText(quotaBytes)} is reached or near`,

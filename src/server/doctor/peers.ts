@@ -3,7 +3,7 @@
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
-import { durationText } from '../../node/shared/wording.ts';
+import { durationText } from '../../base/wording.ts';
 import type { Address, Reply } from '../../offline/index.ts';
 import { isIdList } from '../options/discovery.ts';
 import type { ServeOptions } from '../options/serve.ts';

@@ -1,8 +1,8 @@
 // Checks a running node by what it reports over its HTTP API. It measures nothing itself, and asks no other node.
 
 import { isKommanderError } from '../../base/errors.ts';
+import { durationText, listed, twoVotersAdvice, twoVotersIn } from '../../base/wording.ts';
 import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
-import { durationText, listed, twoVotersAdvice, twoVotersIn } from '../../node/shared/wording.ts';
 import { askedUrl, callRoute, textOf } from '../remote/requests.ts';
 import { type Target, targetAt } from '../remote/target.ts';
 import {

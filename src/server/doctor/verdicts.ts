@@ -1,8 +1,8 @@
 // Judges measured values, whether this process took them or a running node. The thresholds are those of `explain`.
 
+import { isNearlyFull, thresholds } from '../../base/thresholds.ts';
+import { durationText, listed, sizeText, timeText } from '../../base/wording.ts';
 import type { DiskSpace } from '../../index.ts';
-import { isNearlyFull, thresholds } from '../../node/services/diagnosis/thresholds.ts';
-import { durationText, listed, sizeText, timeText } from '../../node/shared/wording.ts';
 import { connectionShares } from '../serve/open-files.ts';
 import { type Check, failed, ok, unchecked, warning } from './check.ts';
 

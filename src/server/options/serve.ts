@@ -4,11 +4,10 @@
 // To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and a default. Read it
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
-import { must } from '../../base/assert.ts';
 import { KommanderError, messageOf } from '../../base/errors.ts';
+import { servedRows as node } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Endpoint } from '../../index.ts';
-import { nodeOptionTable as node } from '../../offline/index.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { clientVariables } from '../input/client-variables.ts';
 import { nameAmong } from '../input/spellings.ts';
@@ -52,10 +51,6 @@ export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type LogLevel = (typeof logLevels)[number];
 export const walNames = ['rocksdb', 'segment', 'sqlite', 'memory'] as const;
 export type WalName = (typeof walNames)[number];
-
-function defaultIn<Value>(row: { readonly byDefault?: Value | undefined }): Value {
-  return must(row.byDefault, 'the library has a fixed default');
-}
 
 /** In the order of the help. What goes to the library has the library's limits, or stricter ones. */
 export const serveOptionTable = {
@@ -231,28 +226,28 @@ export const serveOptionTable = {
     value: duration('milliseconds', sessionMsMin, node.sessionMs.max),
     help: 'milliseconds for which an Idempotency-Key is remembered after its write',
     note: 'the same on every node',
-    byDefault: defaultIn(node.sessionMs),
+    byDefault: node.sessionMs.byDefault,
   },
   sessionsMax: {
     value: integer('N', node.sessionsMax.min, node.sessionsMax.max),
     help: 'idempotency keys that a partition remembers; writes with further ones are refused',
     note: 'the same on every node',
-    byDefault: defaultIn(node.sessionsMax),
+    byDefault: node.sessionsMax.byDefault,
   },
   tickMs: {
     value: duration('milliseconds', node.tickMs.min, node.tickMs.max),
     help: 'milliseconds of a tick',
-    byDefault: defaultIn(node.tickMs),
+    byDefault: node.tickMs.byDefault,
   },
   electionTicks: {
     value: integer('N', node.electionTicks.min, node.electionTicks.max),
     help: 'ticks without a leader before an election',
-    byDefault: defaultIn(node.electionTicks),
+    byDefault: node.electionTicks.byDefault,
   },
   checkpointBytes: {
     value: byteCount(65_536, node.checkpointBytes.max),
     help: 'size of the log of a partition at which it is compacted',
-    byDefault: defaultIn(node.checkpointBytes),
+    byDefault: node.checkpointBytes.byDefault,
   },
   watchesMax: {
     // Each watch is a request that is being worked on; half of `requestsMax` remains for others.
@@ -268,7 +263,7 @@ export const serveOptionTable = {
   snapshotsFrom: {
     value: choice('WHO', node.snapshotsFrom.choices),
     help: 'which replicas send snapshots to those that lag behind',
-    byDefault: defaultIn(node.snapshotsFrom),
+    byDefault: node.snapshotsFrom.byDefault,
   },
   protocolVersionMax: {
     value: integer('N', protocolVersionMin, protocolVersionMax),

@@ -3,8 +3,8 @@
 
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
+import { servedRows } from '../../base/node-limits.ts';
 import type { Endpoint, NodeId } from '../../index.ts';
-import { nodeOptionTable } from '../../offline/index.ts';
 import {
   booleanIn,
   bytesIn,
@@ -185,7 +185,7 @@ export const nodeId: OptionValue<NodeId> = {
 export const replicationFactor: OptionValue<number> = integer(
   'N',
   0,
-  nodeOptionTable.replicationFactor.max,
+  servedRows.replicationFactor.max,
 );
 
 const labelsMax = 16;

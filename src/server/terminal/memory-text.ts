@@ -1,7 +1,7 @@
 // The memory of a node in words, for `status`, `partitions` and `doctor`. The figures come as JSON, so what is absent is null.
 
+import { sizeText } from '../../base/wording.ts';
 import type { MemoryLimit, MemoryStatus } from '../../index.ts';
-import { sizeText } from '../../node/shared/wording.ts';
 
 const limitNames: Readonly<Record<MemoryLimit, string>> = {
   heap: 'heap',

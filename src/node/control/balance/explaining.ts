@@ -2,12 +2,12 @@
 // changes nothing.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { planBalance } from '../../../cluster/balance-plan.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
 import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
 import { shortage } from '../../../cluster/placement-repair.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';

@@ -1,6 +1,7 @@
 // Places replicas for a caller on any node: those of a new partition, and those that replace the replicas of a node that
 // goes. This does not need the balancer, so it also works while that is paused.
 
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { lastingMembers, membersRefused } from '../../../cluster/member-plan.ts';
 import {
@@ -22,7 +23,7 @@ import {
   roleIn,
   shouldLearn,
 } from '../../../cluster/placement.ts';
-import { memberCountMax, memberNamed } from '../../../cluster/roster.ts';
+import { memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { takesCalls } from '../../peers/calls.ts';

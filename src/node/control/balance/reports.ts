@@ -3,10 +3,11 @@
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import { mapLimits, type Site } from '../../../cluster/partition-map.ts';
 import { type PlacedNode, roleIn } from '../../../cluster/placement.ts';
-import { isJoining, memberCountMax, type RosterMember } from '../../../cluster/roster.ts';
+import { isJoining, type RosterMember } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { priorityMax } from '../../../raft/state.ts';

@@ -4,16 +4,12 @@
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { record, text as textCodec, whole } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { keyRoutings, memberCountMax, memberRoles } from '../../../base/node-limits.ts';
 import { ownGeneration, releaseVersion } from '../../../base/release.ts';
 import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../../cluster/acceptor.ts';
-import { type KeyRouting, keyRoutings } from '../../../cluster/hash-ranges.ts';
-import { type MemberRole, memberRoles } from '../../../cluster/member-plan.ts';
-import {
-  decodeRoster,
-  encodeRoster,
-  memberCountMax,
-  type Roster,
-} from '../../../cluster/roster.ts';
+import type { KeyRouting } from '../../../cluster/hash-ranges.ts';
+import type { MemberRole } from '../../../cluster/member-plan.ts';
+import { decodeRoster, encodeRoster, type Roster } from '../../../cluster/roster.ts';
 import {
   decodeSystemState,
   encodeSystemState,

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { layersOf } from '../../../../test/support/layers.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
 import { answerAsMember } from './admitting.ts';
 

@@ -2,7 +2,8 @@
 // meanwhile; that node asks again until it finds itself in the roster.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
-import { memberCountMax, memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import { features, releaseRefusal } from '../../peers/features.ts';
 import { connectedPeers, tryNoteEmptied } from '../../peers/table.ts';

@@ -2,6 +2,7 @@
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import type { KommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import type { Random } from '../../../base/random.ts';
 import {
   type AcceptorState,
@@ -9,7 +10,6 @@ import {
   afterPrepare,
   encodeAcceptor,
 } from '../../../cluster/acceptor.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
 import type { Wal } from '../../../ports/wal.ts';

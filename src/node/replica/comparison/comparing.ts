@@ -5,7 +5,7 @@
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { choice, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';

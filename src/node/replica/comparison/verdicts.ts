@@ -2,7 +2,7 @@
 // comparison of the same nodes finds none.
 
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { nodesOf } from '../../peers/members.ts';

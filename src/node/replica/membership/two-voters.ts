@@ -1,7 +1,7 @@
 // Warns of partitions with two voters. Their quorum is both of them, so they survive no failure, although they look redundant.
 
+import { twoVotersAdvice, twoVotersIn } from '../../../base/wording.ts';
 import { isJoint } from '../../../raft/membership.ts';
-import { twoVotersAdvice, twoVotersIn } from '../../shared/wording.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica } from '../state/partition.ts';
 

@@ -2,13 +2,13 @@
 // write is in any queue: every node hears the notices, and the library's own entries never come this way.
 
 import { KommanderError } from '../../../base/errors.ts';
+import { memoryShares } from '../../../base/thresholds.ts';
+import { sizeText } from '../../../base/wording.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { MemoryLimit } from '../../shared/api/memory.ts';
 import { typeText } from '../../shared/formats/payload.ts';
-import { memoryShares } from '../../shared/memory/limits.ts';
-import { sizeText } from '../../shared/wording.ts';
 import type { Write } from '../proposals/write.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReceipt, keyPrefix } from '../state/ledger.ts';

@@ -1,11 +1,12 @@
 // Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates what it needs.
 
 import { KommanderError } from '../../../base/errors.ts';
+import { memoryShares } from '../../../base/thresholds.ts';
+import { sizeText } from '../../../base/wording.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
-import { exhaustedLimit, memoryShares } from '../../shared/memory/limits.ts';
+import { exhaustedLimit } from '../../shared/memory/limits.ts';
 import type { NodeSettings } from '../../shared/options.ts';
-import { sizeText } from '../../shared/wording.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';

@@ -3,6 +3,7 @@
 
 import { choice, list, nothing, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
+import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -10,7 +11,7 @@ import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
 import { connectedIds, isConnected } from '../../peers/table.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
 import { nowMs } from '../../shared/context.ts';
-import { fullnessMarks, fullnessOf, usesOf } from '../../shared/memory/limits.ts';
+import { fullnessOf, usesOf } from '../../shared/memory/limits.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';

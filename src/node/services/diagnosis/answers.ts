@@ -1,6 +1,8 @@
 // Answers three questions about one partition, whether or not something is wrong: who leads it, what its writes wait for,
 // and what keeps its log.
 
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type {
@@ -8,9 +10,7 @@ import type {
   PartitionExplanation,
   ReplicaReport,
 } from '../../shared/api/diagnosis.ts';
-import { durationText, entriesText, listed } from '../../shared/wording.ts';
 import { bestReplica, type Facts, leaderAmong, votersOf } from './facts.ts';
-import { thresholds } from './thresholds.ts';
 
 export function explainPartition(facts: Facts, partitionId: PartitionId): PartitionExplanation {
   const replicas = (facts.partitions.get(partitionId) ?? []).toSorted((a, b) =>

@@ -1,9 +1,9 @@
 // The rules for wall clocks: one that differs from the others, and one that has jumped.
 
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, few, listed, timeText } from '../../../base/wording.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import { durationText, few, listed, timeText } from '../../shared/wording.ts';
 import type { Facts } from './facts.ts';
-import { thresholds } from './thresholds.ts';
 
 export function clockFindings({ own, reports }: Facts): Finding[] {
   const differences = differenceFindings(own);

@@ -1,20 +1,14 @@
 // The rules for nodes that have no contact: why, and which side is at fault. The reason of the last attempt to connect tells
 // the causes apart. A node that fails with all of its peers in the same way is taken to be the odd one itself.
 
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { findingCauses } from '../../shared/api/causes.ts';
 import type { ConnectionReport, Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import {
-  durationText,
-  emptiedFinding,
-  expiredFinding,
-  few,
-  listed,
-  otherDirectoryFinding,
-} from '../../shared/wording.ts';
+import { expiredFinding, otherDirectoryFinding } from '../../shared/wording.ts';
 import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
-import { thresholds } from './thresholds.ts';
 
 /** Our own error codes, and the texts of the system and of OpenSSL. The first that fits counts. */
 const signs = [

@@ -1,10 +1,10 @@
 // What the rules get to see, and the conclusions that several of them draw. The rules are pure functions of it.
 
+import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { NodeOverview, NodeReport, ReplicaReport } from '../../shared/api/diagnosis.ts';
-import { thresholds } from './thresholds.ts';
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 

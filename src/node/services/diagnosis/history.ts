@@ -1,5 +1,6 @@
 // Keeps the history (`state.ts`) by looking at the node at every tick, so that the path of a write pays nothing for it.
 
+import { thresholds } from '../../../base/thresholds.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
@@ -9,7 +10,6 @@ import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited, Delay } from '../state/diagnosis.ts';
-import { thresholds } from './thresholds.ts';
 
 const syncSamplesMax = 15;
 

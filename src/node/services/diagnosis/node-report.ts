@@ -1,6 +1,7 @@
 // The facts of this node. The rules judge them.
 
 import { releaseVersion } from '../../../base/release.ts';
+import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { hasContact } from '../../peers/contact.ts';
 import { otherDirectoryOf } from '../../peers/table.ts';
@@ -15,7 +16,6 @@ import { nowMs } from '../../shared/context.ts';
 import { metersJson } from '../../shared/telemetry/meters.ts';
 import type { Services } from '../state/context.ts';
 import { errorReport } from './replica-report.ts';
-import { thresholds } from './thresholds.ts';
 
 /** One or two slow syncs do not make a slow disk. */
 const syncSamplesMin = 3;

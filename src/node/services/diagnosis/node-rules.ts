@@ -1,18 +1,11 @@
 // The rules for what a node knows about itself: its state, disk, event loop and certificate; and for the clocks.
 
+import { isNearlyFull, thresholds } from '../../../base/thresholds.ts';
+import { durationText, emptiedFinding, listed, sizeText, timeText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import {
-  durationText,
-  emptiedFinding,
-  expiredFinding,
-  listed,
-  otherDirectoryFinding,
-  sizeText,
-  timeText,
-} from '../../shared/wording.ts';
+import { expiredFinding, otherDirectoryFinding } from '../../shared/wording.ts';
 import { memoryFinding } from './state-rules.ts';
-import { isNearlyFull, thresholds } from './thresholds.ts';
 
 /** Why a node is refused or has failed. */
 export function failureFinding({ nodeId, failure }: NodeReport): Finding | undefined {

@@ -1,11 +1,11 @@
 // The rules for partitions. Each gives symptoms of one partition; those with the same cause and node become one finding,
 // with the evidence of the first few.
 
+import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { FindingCause } from '../../shared/api/causes.ts';
 import type { Finding, ReplicaReport } from '../../shared/api/diagnosis.ts';
-import { durationText, entriesText, listed } from '../../shared/wording.ts';
 import { logAnswer, logStep, missingVoters } from './answers.ts';
 import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
 

@@ -1,17 +1,17 @@
 // Makes the findings from the facts: first the root causes on the nodes, then what follows from them for the partitions.
 
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { findingCauses } from '../../shared/api/causes.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import { durationText } from '../../shared/wording.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { stateFindings } from './state-rules.ts';
-import { thresholds } from './thresholds.ts';
 
 export function findingsOf(facts: Facts): Finding[] {
   const { own, reports } = facts;

@@ -2,6 +2,7 @@
 // a call of their own, because the format of the other facts is that of a release.
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { thresholds } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { troubledReplicas, verdictFields } from '../../replica/comparison/verdicts.ts';
@@ -11,7 +12,6 @@ import type { BugReport, StateReport } from '../../shared/api/diagnosis.ts';
 import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Services } from '../state/context.ts';
-import { thresholds } from './thresholds.ts';
 
 /** Partitions in each list of a report. */
 export const reportedPartitionsMax = 100;

@@ -1,11 +1,11 @@
 // The rules for the states that nodes hold: memory that runs out, replicas that differ, and bugs of the state machine.
 
+import { fullnessMarks } from '../../../base/thresholds.ts';
+import { durationText, few, listed, sizeText } from '../../../base/wording.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Verdict } from '../../shared/api/comparison.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
-import { fullnessMarks } from '../../shared/memory/limits.ts';
-import { durationText, few, listed, sizeText } from '../../shared/wording.ts';
 import type { Facts } from './facts.ts';
 import { partitionIdsMax } from './partition-rules.ts';
 

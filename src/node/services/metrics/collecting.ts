@@ -1,12 +1,13 @@
 // Gives the rows of the table their present values. This work is done when somebody asks, never on the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { Finding } from '../../shared/api/diagnosis.ts';
 import type { Metric } from '../../shared/api/metrics.ts';
 import { bucketBoundsMs } from '../../shared/telemetry/histogram.ts';
 import { ownReport } from '../diagnosis/methods.ts';
 import type { Services } from '../state/context.ts';
 import { replicaTotals } from './replica-totals.ts';
-import { type HistogramRow, metricTable, type ValueRow } from './table.ts';
+import { findingsRow, type HistogramRow, metricTable, type ValueRow } from './table.ts';
 
 export const bucketBoundsSeconds: readonly number[] = bucketBoundsMs.map((ms) => ms / 1_000);
 
@@ -18,7 +19,12 @@ export function metricsOf(services: Services): Metric[] {
   );
 }
 
-export function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Metric {
+/** The metric `kommander.findings`, for a server that has findings of its own before its node has opened. */
+export function findingsMetric(nodeId: NodeId, findings: readonly Finding[]): Metric {
+  return measured(nodeId, findingsRow, { findings });
+}
+
+function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Metric {
   const { labels = [], measure, ...described } = row;
   const result = measure(facts);
   const series = typeof result === 'object' ? result : [[result] as const];

@@ -3,8 +3,8 @@
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { releaseVersion } from '../../../base/release.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { hasContact } from '../../peers/contact.ts';

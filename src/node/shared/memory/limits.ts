@@ -1,28 +1,8 @@
 // When memory counts as full. These are pure rules over a reading; docs/guides/memory.md states the same shares.
 
+import { memoryShares } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { MemoryLimit, MemoryStatus } from '../api/memory.ts';
-
-/** Shares of a limit. */
-export const memoryShares = {
-  /** From here on, V8 aborts a process that spends most of its time on collections. */
-  heapFull: 0.8,
-  /** The same for the heap together with what the state machines may need at once. V8 needs the rest for gaps in its pages. */
-  heapWithSpareFull: 0.9,
-  residentFull: 0.85,
-  /** A state is not restored beyond this. It is above the others, so that a full node starts again. */
-  lastSafe: 0.92,
-} as const;
-
-/** Values of `fullness`. */
-export const fullnessMarks = {
-  /** A finding warns from here on. */
-  nearlyFull: 0.8,
-  /** During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from here on. */
-  fullInSnapshot: 1.05,
-  /** The refusal of writes ends below this, so that it does not begin and end with every collection. */
-  relieved: 0.95,
-} as const;
 
 type Figures = Pick<MemoryStatus, 'process' | 'spareHeapBytes'> &
   Partial<Pick<MemoryStatus, 'stateBytes' | 'quotaBytes'>>;

@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { twoVotersIn } from '../../../base/wording.ts';
 import type { MemberRole, WantedRole } from '../../../index.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import type { MembersJson, StepsJson } from '../../http/json/members.ts';
@@ -204,7 +205,7 @@ async function fulfil(
   ].join('');
   if (text === '') return showUnchanged(change);
   const { command } = change;
-  await warnOfTwoVoters(change, steps);
+  warnOfTwoVoters(change, steps);
   if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
   if (!isJson(command)) print(text);
   for (const wanted of requests)
@@ -216,8 +217,7 @@ async function fulfil(
   show(command, { outcome: 'done', steps, removed, kept }, () => 'done\n');
 }
 
-async function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): Promise<void> {
-  const { twoVotersIn } = await import('../../../node/shared/wording.ts');
+function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): void {
   // The last step of a partition counts.
   const counts = new Map(steps.map(({ partition, voters }) => [partition, voters.length]));
   const text = twoVotersIn([...counts].flatMap(([id, count]) => (count === 2 ? id : [])));

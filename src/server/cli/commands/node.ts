@@ -8,6 +8,7 @@ import { targetOf } from '../../remote/target.ts';
 import { jsonLine, show } from '../../terminal/output.ts';
 import { partitionCountMax, partitionIn, valueIn } from '../arguments.ts';
 import { addClusterCommand, jsonOption } from '../command.ts';
+import { statusTable } from '../text/status.ts';
 
 export function addStatusCommand(program: Command): void {
   addClusterCommand(program, {
@@ -23,7 +24,6 @@ export function addStatusCommand(program: Command): void {
     .option('--from <PARTITION>', 'only partitions from this one on')
     .option('--limit <N>', 'at most this many partitions')
     .action(async (flags: PageFlags, command: Command) => {
-      const { statusTable } = await import('../text/status.ts');
       const path = `/v1/status${pageQuery(flags)}`;
       show(command, await jsonOf<StatusJson>(targetOf(command), path), statusTable);
     });

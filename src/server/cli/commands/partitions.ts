@@ -7,6 +7,7 @@ import { integer, labels, replicationFactor } from '../../options/values.ts';
 import { callRoute, fetchPartitions, graceMs } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';
 import { hashEnd } from '../../store/command.ts';
+import { memoryLines } from '../../terminal/memory-text.ts';
 import { show } from '../../terminal/output.ts';
 import { withPolling, withProgress } from '../../terminal/progress.ts';
 import { partitionIn, timeoutMsIn, valueIn } from '../arguments.ts';
@@ -104,7 +105,6 @@ export function addPartitionsCommands(program: Command): void {
 
 async function showPartitions(_flags: object, command: Command): Promise<void> {
   const json = await fetchPartitions(targetOf(command));
-  const { memoryLines } = await import('../../terminal/memory-text.ts');
   show(command, json, () => partitionsTable(json, memoryLines(json.node ?? '?', json.memory)));
 }
 

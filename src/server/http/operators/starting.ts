@@ -1,7 +1,7 @@
 // What a server can explain before it has a node.
 
+import { emptiedFinding } from '../../../base/wording.ts';
 import type { Finding } from '../../../index.ts';
-import { emptiedFinding } from '../../../node/shared/wording.ts';
 import type { ServerStart } from '../service.ts';
 
 export function startingFindings({ nodeId, waitReason, isRefused }: ServerStart): Finding[] {

@@ -3,7 +3,7 @@
 // mix of operations. Some bugs need few keys and many readers, others long logs, and others large
 // entries that travel one by one.
 
-import { keyRoutings } from '../../../cluster/hash-ranges.ts';
+import { keyRoutings } from '../../../base/node-limits.ts';
 import {
   type KeyValueInput,
   type KeyValueOutput,

@@ -5,7 +5,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import { memberCountMax } from '../../../cluster/roster.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import type { CrashReport } from '../../../node/replica/crash-reports/crash-report-file.ts';

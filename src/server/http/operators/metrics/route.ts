@@ -1,7 +1,6 @@
 // `GET /metrics`. It answers from what this node knows, also before there is a node.
 
-import { measured } from '../../../../node/services/metrics/collecting.ts';
-import { findingsRow } from '../../../../node/services/metrics/table.ts';
+import { findingsMetric } from '../../../../index.ts';
 import type { HttpRoute } from '../../service.ts';
 import { startingFindings } from '../starting.ts';
 import { metricsAnswer } from './exposition.ts';
@@ -9,6 +8,5 @@ import { metricsAnswer } from './exposition.ts';
 export const metricsRoute: HttpRoute = {
   isForOperators: true,
   answer: ({ node }) => metricsAnswer(node.metrics()),
-  answerStarting: (start) =>
-    metricsAnswer([measured(start.nodeId, findingsRow, { findings: startingFindings(start) })]),
+  answerStarting: (start) => metricsAnswer([findingsMetric(start.nodeId, startingFindings(start))]),
 };

@@ -1,0 +1,56 @@
+// The values at which a measurement becomes a finding, for a node's diagnosis and for `kommander doctor` alike.
+// docs/reference/findings.md and docs/guides/memory.md state the same figures.
+
+export const thresholds = {
+  slowSyncMs: 100,
+  /** Beyond the error of the comparison. */
+  clockOffMs: 2_000,
+  /** For how long a jump of a wall clock is told. */
+  clockJumpMs: 3_600_000,
+  /** 14 days. */
+  certificateRestMs: 1_209_600_000,
+  /** Election timeouts for which a peer may be silent. */
+  silentElections: 2,
+  /** Election timeouts for which a partition may lack a leader, and its entries may wait. */
+  delayElections: 3,
+  /** Election timeouts for which a split or merge may stay in one phase and fail there. */
+  stuckElections: 10,
+  /** For how long slow syncs and a blocked event loop are remembered. */
+  recentMs: 30_000,
+  /** For how long the removal of a member is told. */
+  removalMs: 600_000,
+  /** For how long a bug in `apply` is told. */
+  bugMs: 3_600_000,
+} as const;
+
+/** Shares of a limit of memory. */
+export const memoryShares = {
+  /** From here on, V8 aborts a process that spends most of its time on collections. */
+  heapFull: 0.8,
+  /** The same for the heap together with what the state machines may need at once. V8 needs the rest for gaps in its pages. */
+  heapWithSpareFull: 0.9,
+  residentFull: 0.85,
+  /** A state is not restored beyond this. It is above the others, so that a full node starts again. */
+  lastSafe: 0.92,
+} as const;
+
+/** Values of `MemoryStatus.fullness`. */
+export const fullnessMarks = {
+  /** A finding warns from here on. */
+  nearlyFull: 0.8,
+  /** During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from here on. */
+  fullInSnapshot: 1.05,
+  /** The refusal of writes ends below this, so that it does not begin and end with every collection. */
+  relieved: 0.95,
+} as const;
+
+const mib = 1_048_576;
+
+/** Less than a tenth is free, but at most 5 GiB; on small disks 256 MiB or half, since RocksDB stops at 128 MiB. */
+export function isNearlyFull({
+  freeBytes,
+  totalBytes,
+}: Readonly<Record<'freeBytes' | 'totalBytes', number>>): boolean {
+  const leastBytes = Math.min(256 * mib, totalBytes / 2);
+  return freeBytes < Math.max(leastBytes, Math.min(totalBytes / 10, 5_120 * mib));
+}
