@@ -7,9 +7,11 @@ import type { Endpoint, MemberStart } from '../../../ports/transport.ts';
 import type { Peers } from '../../peers/context.ts';
 import type { Replicas } from '../../replica/state/context.ts';
 import type { Cluster, Shared } from '../../shared/context.ts';
+import { nowMs } from '../../shared/context.ts';
 import { type BalanceWork, newBalanceWork } from './balance.ts';
 import { type MapWork, newMapWork } from './map.ts';
 import { newRosterWork, type RosterWork } from './roster.ts';
+import { type ClockComparison, newClockComparison } from './time.ts';
 
 export interface Control extends Shared {
   readonly peers: Peers;
@@ -21,6 +23,7 @@ export interface Control extends Shared {
   isSystemKnown: boolean;
   readonly rosterWork: RosterWork;
   readonly mapWork: MapWork;
+  readonly clocks: ClockComparison;
   readonly balance: BalanceWork;
   endpoint: Endpoint;
   /** The last report of discovery. */
@@ -42,6 +45,7 @@ export function newControl(
     isSystemKnown: false,
     rosterWork: newRosterWork(),
     mapWork: newMapWork(),
+    clocks: newClockComparison(nowMs(shared)),
     balance: newBalanceWork(),
     endpoint: shared.settings.listen,
     discovered: [],

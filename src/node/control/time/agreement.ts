@@ -1,4 +1,4 @@
-// Keeps the time of a node at the median of the members' wall clocks. They are compared once a minute, and once per election
+// Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once a minute, and once per election
 // timeout while there is a reason for doubt.
 
 import { driftError } from '../../../time/hybrid-clock.ts';
@@ -8,82 +8,69 @@ import { timestampWallMs } from '../../../time/timestamp.ts';
 import { readPeerClocks } from '../../peers/clocks.ts';
 import { markDirty } from '../../replica/turns.ts';
 import { nowMs } from '../../shared/context.ts';
-import { keepMarks } from '../../shared/time/marks.ts';
+import { confirmStart, moveTime, noteCompared } from '../../shared/time/stamping.ts';
 import { driftMsMax } from '../../shared/time/state.ts';
 import type { Control } from '../state/context.ts';
 
 /** Finds a clock that runs fast or slow without ever jumping. */
 const comparisonIntervalMs = 60_000;
-/** For how long a step must be called for, if no other node bears it out or if it takes timestamps back. */
+/** How long a step must be called for before it is made, if no other node bears it out or if it takes timestamps back. */
 const patienceMs = 60_000;
+
 /** Called at every tick. */
 export function tickTime(control: Control): void {
-  const { time } = control;
+  const { time, clocks } = control;
+  // Reading the time notices a jump of the wall clock.
   time.steady.wallMs();
-  if (time.jump?.isLogged === false) {
-    time.jump.isLogged = true;
+  if (time.jump !== undefined && time.jump !== clocks.loggedJump) {
+    clocks.loggedJump = time.jump;
     control.observe({ level: 'warn', name: 'clock-jumped', fields: { byMs: time.jump.byMs } });
   }
-
   if (control.node.state !== 'running') return;
-  if (time.start?.heldUntilMs !== undefined && !time.start.hasStamped) releaseEntries(control);
-  if (nowMs(control) - time.comparedAtMs < intervalMs(control)) return;
-  void compareClocks(control);
+  if (time.start?.use === 'held') retryHeldEntries(control);
+  if (nowMs(control) - clocks.comparedAtMs >= intervalMs(control)) void compareClocks(control);
 }
 
 /** Another node agrees with this node's time. */
 export function endStart(control: Control): void {
-  if (control.time.start?.heldUntilMs !== undefined) releaseEntries(control);
-  control.time.start = undefined;
+  if (control.time.start?.heldUntilMs !== undefined) retryHeldEntries(control);
+  confirmStart(control.time);
 }
 
-/** Moves the time. Timestamps go back with it only if they would otherwise stand still for more than a minute. */
+/** Moves the time now, in place of any planned step. */
 export function stepTime(control: Control, toMs: number): void {
-  const { time } = control;
-  const { steady, hybrid, start } = time;
-  const byMs = Math.round(toMs - steady.wallMs());
-  steady.set(toMs);
-  time.stepCount += 1;
-  time.plannedStep = undefined;
-  const isTooFar = timestampWallMs(hybrid.now()) - toMs > driftMsMax;
-  const isUnused = start?.hasStamped === false && byMs < 0;
-  if (isTooFar || isUnused) {
-    keepMarks(time);
-    const floor = start?.floor ?? 0;
-    hybrid.setBack(isUnused && timestampWallMs(floor) - toMs <= driftMsMax ? floor : 0);
-  }
-  control.observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
+  control.clocks.plannedStep = undefined;
+  moveTime(control, toMs);
 }
 
-function intervalMs({ time, settings }: Control): number {
-  const { start } = time;
-  if (start?.disputedMs !== undefined && !start.isCompared && !start.hasStamped) return 0;
-  const isInDoubt = time.isDisputed || time.steady.leadMs !== 0 || time.plannedStep !== undefined;
+function intervalMs({ time: { start, steady }, clocks, settings }: Control): number {
+  if (start?.check === 'disputed' && start.use !== 'stamped') return 0;
+  const isInDoubt = clocks.isDisputed || steady.leadMs !== 0 || clocks.plannedStep !== undefined;
   return isInDoubt ? settings.electionMs : comparisonIntervalMs;
 }
 
-function releaseEntries(control: Control): void {
+function retryHeldEntries(control: Control): void {
   for (const partition of control.replicas.turns.watched)
     if (partition.proposals.queue.length > 0) markDirty(control.replicas, partition);
 }
 
 /** Never rejects: the next comparison tries again. */
 async function compareClocks(control: Control): Promise<void> {
-  const { time } = control;
+  const { clocks } = control;
   const beganMs = nowMs(control);
-  time.comparedAtMs = Number.POSITIVE_INFINITY;
-  time.isDisputed = false;
+  clocks.comparedAtMs = Number.POSITIVE_INFINITY;
+  clocks.isDisputed = false;
   try {
     await readPeerClocks(control.peers);
     if (control.node.state === 'running') judgeClocks(control);
   } catch (error) {
     control.observe({ level: 'error', name: 'clock-comparison-failed', fields: { error } });
   }
-  time.comparedAtMs = beganMs;
+  clocks.comparedAtMs = beganMs;
 }
 
 function judgeClocks(control: Control): void {
-  const { time } = control;
+  const { time, clocks } = control;
   const readings = plausibleReadings(control);
   const isAlone = control.peers.replicaIds.size === 1;
   // Without an answer, the node's own clock is a majority only if there is no other member.
@@ -91,15 +78,15 @@ function judgeClocks(control: Control): void {
     return;
   const timeMs = time.steady.wallMs();
   const toMs = wantedMs(control, readings, timeMs);
-  if (Math.abs(toMs - timeMs) <= clockToleranceMs) time.plannedStep = undefined;
+  if (Math.abs(toMs - timeMs) <= clockToleranceMs) clocks.plannedStep = undefined;
   else if (!(isAlone || isBackwards(control, toMs)) || hasWaitedFor(control, toMs - timeMs))
     stepTime(control, toMs);
   if (time.start === undefined || isAlone) return;
-  time.start.isCompared = true;
+  noteCompared(time);
   if (hasMajority(readings, time.steady.lastMs)) endStart(control);
 }
 
-/** Also warns of peers that are far ahead. */
+/** The wall clocks of this node and its peers, without those that cannot be right. Warns of peers that are far ahead. */
 function plausibleReadings(control: Control): ClockReading[] {
   const { steady } = control.time;
   const timeMs = steady.wallMs();
@@ -119,7 +106,8 @@ function plausibleReadings(control: Control): ClockReading[] {
 function wantedMs({ time }: Control, readings: readonly ClockReading[], timeMs: number): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
-  if (start?.hasStamped !== false || start.isCompared || readings.length !== 2) return medianMs;
+  const isFresh = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
+  if (!isFresh || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
   // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing expires early.
   const floorMs = timestampWallMs(start.floor) - clockToleranceMs;
@@ -127,19 +115,19 @@ function wantedMs({ time }: Control, readings: readonly ClockReading[], timeMs: 
   return possible.length > 0 ? Math.min(...possible) : medianMs;
 }
 
-/** Whether a step would take the timestamps of the log back, and not only bring a starting node to those of its peers. */
+/** Whether a step would take the timestamps of the log back, instead of only bringing a starting node to the time of its peers. */
 function isBackwards({ time }: Control, toMs: number): boolean {
   const { start, hybrid } = time;
   if (timestampWallMs(hybrid.now()) - toMs <= driftMsMax) return false;
-  if (start?.hasStamped !== false) return true;
+  if (start === undefined || start.use === 'stamped') return true;
   const knownMs = Math.min(timestampWallMs(start.floor), start.disputedMs ?? Infinity);
   return knownMs - toMs > driftMsMax;
 }
 
 /** Whether the same step has been called for during `patienceMs`. */
 function hasWaitedFor(control: Control, byMs: number): boolean {
-  const { time } = control;
-  if (time.plannedStep === undefined || Math.abs(time.plannedStep.byMs - byMs) > driftMsMax)
-    time.plannedStep = { byMs, dueMs: nowMs(control) + patienceMs };
-  return nowMs(control) >= time.plannedStep.dueMs;
+  const { clocks } = control;
+  if (clocks.plannedStep === undefined || Math.abs(clocks.plannedStep.byMs - byMs) > driftMsMax)
+    clocks.plannedStep = { byMs, dueMs: nowMs(control) + patienceMs };
+  return nowMs(control) >= clocks.plannedStep.dueMs;
 }

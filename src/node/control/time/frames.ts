@@ -4,12 +4,12 @@
 import type { Frame, FrameItem, NodeId } from '../../../ports/transport.ts';
 import { clockToleranceMs } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { mergeTimestamp } from '../../shared/stamping.ts';
+import { disputeStart, mergeTimestamp } from '../../shared/time/stamping.ts';
 import { driftMsMax } from '../../shared/time/state.ts';
 import type { Control } from '../state/context.ts';
 import { endStart, stepTime } from './agreement.ts';
 
-/** The times of two nodes that both agree with the median, with room for the errors of their comparisons. */
+/** How far apart the times of two nodes can be that both agree with the median, with room for the errors of their comparisons. */
 const spreadMsMax = 3 * clockToleranceMs;
 
 export function noteFrameTime(control: Control, from: NodeId, { timestamp, items }: Frame): void {
@@ -25,14 +25,12 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
     mergeTimestamp(control, from, timestamp);
     return;
   }
-  time.isDisputed = true;
-  if (start !== undefined) {
-    start.disputedMs = Math.min(start.disputedMs ?? peerMs, peerMs);
-    // Where the wall clocks have no majority, a node that is behind the time of the log takes that.
-    if (start.isCompared && peerMs > steady.lastMs && items.some(isAppend))
-      stepTime(control, peerMs);
-  }
-  // A node that has started with a wrong clock must not take the others along. A leader does, so that the log stays in order.
+  control.clocks.isDisputed = true;
+  disputeStart(time, peerMs);
+  // Where the wall clocks have no majority, a node that is behind the time of the log takes that time.
+  if (start?.check === 'compared' && peerMs > steady.lastMs && items.some(isAppend))
+    stepTime(control, peerMs);
+  // A node that has started with a wrong clock must not take the others along. Only a leader's appends do, so that the log stays in order.
   const aheadMs = peerMs - steady.lastMs;
   const isIgnored = aheadMs > spreadMsMax && aheadMs <= driftMsMax && !items.some(isAppend);
   if (!isIgnored) mergeTimestamp(control, from, timestamp);

@@ -12,7 +12,7 @@ import { effectsOf, ledgerPayload } from '../../shared/formats/ledger-entries.ts
 import { encodeNumber } from '../../shared/formats/meta.ts';
 import { OutgoingPayload } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
-import { mayStamp } from '../../shared/stamping.ts';
+import { mayStamp } from '../../shared/time/stamping.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/changes.ts';
 import { diskFull, dropped } from '../proposals/errors.ts';

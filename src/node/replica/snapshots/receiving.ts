@@ -22,8 +22,8 @@ import {
   receivedPlace,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
-import { mergeTimestamp } from '../../shared/stamping.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { mergeTimestamp } from '../../shared/time/stamping.ts';
 import { isLending } from '../ranges/loans.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

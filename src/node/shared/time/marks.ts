@@ -26,7 +26,7 @@ interface Marking {
   readonly hybrid: HybridClock;
   leadingMark: LeadingMark | undefined;
   hasSecondTime: boolean;
-  readonly start: { readonly floor: Timestamp; readonly hasStamped: boolean } | undefined;
+  readonly start: { readonly floor: Timestamp; readonly use: string } | undefined;
 }
 
 /** Slower than time, so that timestamps catch up; faster than a node can make requests. */
@@ -60,7 +60,8 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   const mark = Math.max(now, nextLeadingMark(time));
   meta.set(metaKeys.clockFloor, encodeNumber(mark));
   if (mark === now) time.leadingMark = undefined;
-  const floor = time.start?.hasStamped === false ? Math.min(time.start.floor, now) : now;
+  const { start } = time;
+  const floor = start === undefined || start.use === 'stamped' ? now : Math.min(start.floor, now);
   if (floor < mark) {
     meta.set(metaKeys.clockSetBack, encodeNumber(floor));
     time.hasSecondTime = true;

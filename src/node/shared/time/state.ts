@@ -6,7 +6,7 @@ import { type SteadyClock, steadyClock } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { type LeadingMark, type StoredTime, startingMark } from './marks.ts';
 
-/** A timestamp that is further ahead of a node's time is not merged, and one that the node itself has given is abandoned. */
+/** A node does not merge a timestamp that is further ahead of its time than this, and abandons its own timestamps if they are. */
 export const driftMsMax = 60_000;
 
 export interface Timekeeping {
@@ -18,30 +18,32 @@ export interface Timekeeping {
   /** Whether the store may have a timestamp beside its mark. */
   hasSecondTime: boolean;
   /** Present until another node has agreed with the time with which this one started. */
-  start: UnprovenStart | undefined;
-  /** The last jump of this machine's wall clock. `atMs` is on the monotonic clock, as are all times below. */
-  jump: { readonly byMs: number; readonly atMs: number; isLogged: boolean } | undefined;
+  start: UnconfirmedStart | undefined;
+  /** The last jump of this machine's wall clock. `atMs` is on the monotonic clock, as is `heldUntilMs`. */
+  jump: { readonly byMs: number; readonly atMs: number } | undefined;
   /** How often the time was moved since the start. */
   stepCount: number;
-  /** A step that is made only if it is still called for at `dueMs`. */
-  plannedStep: { readonly byMs: number; readonly dueMs: number } | undefined;
-  /** Whether a frame has disagreed with this node's time since the last comparison began. */
-  isDisputed: boolean;
-  /** When the last comparison began; infinite while it runs. */
-  comparedAtMs: number;
 }
 
-interface UnprovenStart {
+/** The time with which a node has started, while no other node has agreed with it. Both stages only advance. */
+interface UnconfirmedStart {
   /** Not below any timestamp of earlier starts. */
   readonly floor: Timestamp;
+  /**
+   * - `undisputed`: no frame has disagreed with this time.
+   * - `disputed`: a frame has disagreed, and it is not known yet whose clock is wrong.
+   * - `compared`: a peer has told its wall clock, but no majority agrees with this time.
+   */
+  check: 'undisputed' | 'disputed' | 'compared';
+  /**
+   * - `unused`: no entry has asked for a timestamp, so the time may still go back freely.
+   * - `held`: entries wait for the comparison, until `heldUntilMs` at most.
+   * - `stamped`: an entry has got a timestamp.
+   */
+  use: 'unused' | 'held' | 'stamped';
   /** The earliest time of a frame that disagreed, in milliseconds since 1970. */
   disputedMs: number | undefined;
-  /** Whether a peer has told its wall clock. */
-  isCompared: boolean;
-  /** Until when a leader's entries wait for the comparison; set when the first one waits. */
   heldUntilMs: number | undefined;
-  /** Whether an entry has got a timestamp. */
-  hasStamped: boolean;
 }
 
 export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
@@ -51,7 +53,7 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
     clock,
     floorMs: timestampWallMs(floor),
     onJump(byMs) {
-      jumps.jump = { byMs, atMs: clock.monotonicMs(), isLogged: false };
+      jumps.jump = { byMs, atMs: clock.monotonicMs() };
     },
   });
   return Object.assign(jumps, {
@@ -62,14 +64,11 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
     hasSecondTime: stored.leadingMark !== undefined,
     start: {
       floor,
+      check: 'undisputed',
+      use: 'unused',
       disputedMs: undefined,
-      isCompared: false,
       heldUntilMs: undefined,
-      hasStamped: false,
-    },
+    } as const,
     stepCount: 0,
-    plannedStep: undefined,
-    isDisputed: false,
-    comparedAtMs: clock.monotonicMs(),
   });
 }

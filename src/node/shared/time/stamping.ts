@@ -1,0 +1,76 @@
+// When a node may give timestamps, how it takes those of its peers, and how its time is moved. `control/time` decides on the
+// moves, by comparing the wall clocks.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { Observer } from '../../../ports/observer.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
+import { keepMarks } from './marks.ts';
+import { driftMsMax, type Timekeeping } from './state.ts';
+
+interface Timed {
+  readonly time: Timekeeping;
+  readonly settings: { readonly electionMs: number };
+  readonly observe: Observer;
+}
+
+/** Election timeouts for which the first entries of a node wait for a comparison. */
+const holdElections = 2;
+
+/** Merges a peer's timestamp into this node's clock, unless it is too far ahead. */
+export function mergeTimestamp({ time, observe }: Timed, from: NodeId, timestamp: Timestamp): void {
+  try {
+    time.hybrid.observe(timestamp);
+  } catch (error) {
+    if (!isKommanderError(error)) throw error;
+    observe({ level: 'warn', name: 'clock-drift', fields: { from, error } });
+  }
+}
+
+/**
+ * Whether a leader may give entries their timestamps. It may not while a peer disputes the time with which this node has
+ * started and the clocks are not compared yet: either of the two may be hours off.
+ */
+export function mayStamp({ time: { start, clock }, settings }: Timed): boolean {
+  if (start === undefined || start.use === 'stamped') return true;
+  if (start.check === 'disputed') {
+    start.use = 'held';
+    start.heldUntilMs ??= clock.monotonicMs() + holdElections * settings.electionMs;
+    if (clock.monotonicMs() < start.heldUntilMs) return false;
+  }
+  start.use = 'stamped';
+  return true;
+}
+
+/** A frame with the time `peerMs` disagrees with this node's time. */
+export function disputeStart({ start }: Timekeeping, peerMs: number): void {
+  if (start === undefined) return;
+  start.disputedMs = Math.min(start.disputedMs ?? peerMs, peerMs);
+  if (start.check === 'undisputed') start.check = 'disputed';
+}
+
+/** A peer has told its wall clock. */
+export function noteCompared({ start }: Timekeeping): void {
+  if (start !== undefined) start.check = 'compared';
+}
+
+/** Another node agrees with this node's time. */
+export function confirmStart(time: Timekeeping): void {
+  time.start = undefined;
+}
+
+/** Moves the time. Timestamps go back with it only if none was given yet, or if they would stand still for more than a minute. */
+export function moveTime({ time, observe }: Timed, toMs: number): void {
+  const { steady, hybrid, start } = time;
+  const byMs = Math.round(toMs - steady.wallMs());
+  steady.set(toMs);
+  time.stepCount += 1;
+  const isTooFar = timestampWallMs(hybrid.now()) - toMs > driftMsMax;
+  const isUnused = start !== undefined && start.use !== 'stamped' && byMs < 0;
+  if (isTooFar || isUnused) {
+    keepMarks(time);
+    hybrid.setBack(isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0);
+  }
+  observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
+}
