@@ -27,6 +27,7 @@ import { newPeers } from './peers/context.ts';
 import { Outbox } from './peers/outbox.ts';
 import type { Presence } from './presence.ts';
 import { stopPartition } from './replica/failure.ts';
+import { handleDurable } from './replica/loop/durable.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
@@ -139,6 +140,7 @@ export async function buildHost(
     promises: storedPromises(settings.clock, contents.meta),
     loop: {
       runTurn: () => runTurn(replicas),
+      handleDurable: (request) => handleDurable(replicas, request),
       stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
     },
     owner: {

@@ -13,7 +13,7 @@ import { endSnapshotSends } from './replica/snapshots/sending.ts';
 import { endSnapshotServes } from './replica/snapshots/serving.ts';
 import { isApplierBusy } from './replica/state/apply.ts';
 import type { Partition } from './replica/state/partition.ts';
-import { flushLazyHardStates, writerIdle } from './replica/storage/writer.ts';
+import { drainWriter, dropQueuedRequests } from './replica/storage/writer.ts';
 import { leaveProviders } from './services/metrics/open-telemetry.ts';
 import { enterState } from './shared/lifecycle.ts';
 
@@ -53,7 +53,7 @@ async function close(host: Host): Promise<void> {
     () => !partitions().some((partition) => isApplierBusy(partition.applying)),
   );
   await within(host, endSnapshots(host));
-  await within(host, writeTheRest(host));
+  await within(host, drainWriter(host.replicas));
   host.stopTimer();
   leaveProviders(host.services);
   const closed = new KommanderError('the node was closed; a write may still commit elsewhere', {
@@ -71,8 +71,7 @@ async function close(host: Host): Promise<void> {
   failCalls(host.peers);
   endPauses(host.peers);
   enterState(host.node, 'closed');
-  // Requests that a blocked disk has not stored were never acknowledged.
-  host.replicas.writer.queue = [];
+  dropQueuedRequests(host.replicas);
   await release(host);
 }
 
@@ -87,11 +86,6 @@ async function endSnapshots(host: Host): Promise<void> {
   );
   endSnapshotReceives(host.replicas);
   await Promise.allSettled([...host.replicas.snapshots.work, ...receiving]);
-}
-
-async function writeTheRest(host: Host): Promise<void> {
-  await writerIdle(host.replicas);
-  if (host.node.state === 'closing') await flushLazyHardStates(host.replicas);
 }
 
 /** Closes all three, even if one fails. @throws the first error */

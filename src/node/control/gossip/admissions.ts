@@ -6,6 +6,7 @@ import { ownReplicaId } from '../../peers/members.ts';
 import { noteReadmitted } from '../../peers/table.ts';
 import { endTransfers } from '../../replica/loop/lost-peers.ts';
 import { replaceReplicaId } from '../../replica/state/partition.ts';
+import { storeMeta } from '../../replica/storage/queue.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';
 import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
 import { enterState } from '../../shared/lifecycle.ts';
@@ -61,7 +62,7 @@ export function storeMembers(control: Control): void {
   // A node that is not admitted may still be restarted with another record, to which this roster would not belong.
   if (!control.cluster.genesis.isComplete && control.cluster.roster.version > 0) return;
   for (const [key, value] of membersMetadata(control.cluster))
-    control.replicas.writer.meta.set(key, value);
+    storeMeta(control.replicas, key, value);
   scheduleTurn(control.replicas);
 }
 

@@ -4,6 +4,7 @@
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
 import { connectedIds, connectedPeers, isConnected } from '../../peers/table.ts';
+import { takeSyncNews } from '../../replica/storage/writer.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import type { Control } from '../state/context.ts';
 import { announcedAddresses } from './endpoints.ts';
@@ -65,8 +66,7 @@ const witnessesMax = 8;
 
 /** Tells peers how far this node's directory has come, so that they recognise an older image. Called once per election timeout. */
 export function tellSynced(control: Control): void {
-  if (control.replicas.writer.isSyncTold) return;
-  control.replicas.writer.isSyncTold = true;
+  if (!takeSyncNews(control.replicas)) return;
   const witnesses = connectedPeers(control.peers).filter(({ start }) => start !== undefined);
   for (const { nodeId } of witnesses.slice(0, witnessesMax)) sendGenesis(control, nodeId);
 }

@@ -9,6 +9,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
 import type { Peer, PeerTable } from '../../peers/table.ts';
 import { noteStart } from '../../peers/table.ts';
+import { storeMeta, storeMetaLazily } from '../../replica/storage/queue.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Control } from '../state/context.ts';
 
@@ -64,7 +65,8 @@ function forgetEarlier(control: Control): void {
   const { ownStart } = control;
   if (ownStart.earlier.length <= 2 * earlierKept) return;
   control.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
-  control.replicas.writer.meta.set(
+  storeMeta(
+    control.replicas,
     control.peers.releases.startKeys.own,
     encodeStarts([control.ownStart]),
   );
@@ -154,18 +156,18 @@ export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): 
 }
 
 /** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
-export function forgetStarts({ peers, replicas: { writer } }: Control, peer: Peer): void {
+export function forgetStarts({ peers, replicas }: Control, peer: Peer): void {
   if (peer.start === undefined || peer.start.incarnation === voidIncarnation) return;
   noteStart(peer, undefined);
-  writer.meta.set(peers.releases.startKeys.members, encodeStarts(peerStarts(peers)));
+  storeMeta(replicas, peers.releases.startKeys.members, encodeStarts(peerStarts(peers)));
 }
 
-function keepStart({ peers, replicas: { writer } }: Control, peer: Peer, start: MemberStart): void {
+function keepStart({ peers, replicas }: Control, peer: Peer, start: MemberStart): void {
   const key = peers.releases.startKeys.members;
   const isOnlyLater = peer.start?.startId === start.startId && peer.start.nonce === start.nonce;
   noteStart(peer, { ...start, earlier: [] });
-  const meta = isOnlyLater && !writer.meta.has(key) ? writer.lazyMeta : writer.meta;
-  meta.set(key, encodeStarts(peerStarts(peers)));
+  const store = isOnlyLater ? storeMetaLazily : storeMeta;
+  store(replicas, key, encodeStarts(peerStarts(peers)));
 }
 
 function outdated(own: MemberStart, peer: NodeId): KommanderError {

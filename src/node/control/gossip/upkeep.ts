@@ -3,7 +3,7 @@
 
 import { peerLacks } from '../../peers/features.ts';
 import { connectedPeers } from '../../peers/table.ts';
-import { isWriterBusy } from '../../replica/storage/queue.ts';
+import { isMetaStored } from '../../replica/storage/queue.ts';
 import { advanceOwnEntry, afterMove } from '../joining/own-entry.ts';
 import type { Control } from '../state/context.ts';
 import { connectMissing } from './endpoints.ts';
@@ -33,7 +33,7 @@ function endRemoved(control: Control): void {
       continue;
     }
     // With the roster on its disk, the next start ends at once.
-    const isStored = control.replicas.writer.meta.size === 0 && !isWriterBusy(control.replicas);
+    const isStored = isMetaStored(control.replicas);
     if ((isStored || isDue) && control.node.state !== 'closing')
       control.failNode(nodeRemoved(nodeId));
   }

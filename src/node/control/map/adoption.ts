@@ -10,6 +10,7 @@ import { addPartition, nobody } from '../../replica/ranges/adding.ts';
 import { campaignEagerly } from '../../replica/ranges/first-leader.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
+import { storeMeta } from '../../replica/storage/queue.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import { metaKeys } from '../../shared/formats/meta.ts';
 import { tellPeers } from '../gossip/sending.ts';
@@ -20,7 +21,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   const { version } = map;
   if (version <= control.cluster.map.version) return;
   control.cluster.map = map;
-  control.replicas.writer.meta.set(metaKeys.map, encode(mapCodec, map));
+  storeMeta(control.replicas, metaKeys.map, encode(mapCodec, map));
   scheduleTurn(control.replicas);
   for (const { partitionId, origin } of map.entries.values()) {
     if (control.replicas.partitions.has(partitionId)) continue;

@@ -79,9 +79,9 @@ export function yieldIfStalled(replicas: Replicas, latenessMs: number): void {
  */
 export function transferWhileFull(replicas: Replicas): void {
   const { offers } = replicas.stall;
-  const { full } = replicas.writer;
-  if (full === undefined) return offers.clear();
-  const fullMs = nowMs(replicas) - full.sinceMs;
+  const { fullSinceMs } = replicas.writer;
+  if (fullSinceMs === undefined) return offers.clear();
+  const fullMs = nowMs(replicas) - fullSinceMs;
   if (fullMs < replicas.settings.electionMs) return;
   for (const partition of replicas.partitions.values()) {
     if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) continue;

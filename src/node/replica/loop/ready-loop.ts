@@ -12,8 +12,13 @@ import { askForReads, noteReadState } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/sending.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { isWriterBusy } from '../storage/queue.ts';
-import { enqueueAppend, startWrite } from '../storage/writer.ts';
+import {
+  enqueueAppend,
+  enqueueTrailing,
+  isWriterBusy,
+  proposeAfterWrite,
+} from '../storage/queue.ts';
+import { startWrite } from '../storage/writer.ts';
 import { releaseIfIdle, sendPaced } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 
@@ -51,6 +56,7 @@ function runRounds(replicas: Replicas): void {
   const { dirty, toApply, backlog } = replicas.turns;
   for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
     for (const partition of dirty.take()) gather(replicas, partition);
+    enqueueTrailing(replicas);
     const hasSent = replicas.peers.outbox.hasItems;
     replicas.peers.outbox.flush();
     startWrite(replicas);
@@ -68,7 +74,7 @@ function gather(replicas: Replicas, partition: Partition): void {
     // While the disk is busy, proposals are collected for the next batch.
     if (!isWriterBusy(replicas) || partition.raft.role !== Role.leader)
       drainProposals(replicas, partition);
-    else if (partition.proposals.queue.length > 0) replicas.writer.proposers.add(partition);
+    else if (partition.proposals.queue.length > 0) proposeAfterWrite(replicas, partition);
     askForReads(replicas, partition);
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });

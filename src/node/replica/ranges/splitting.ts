@@ -32,7 +32,7 @@ import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase, enqueueCommit } from '../storage/queue.ts';
-import { guard, markDirty } from '../turns.ts';
+import { guard } from '../turns.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './loans.ts';
@@ -77,19 +77,18 @@ async function seedInMemory(
   { source, target }: Sides,
   split: Split,
 ): Promise<void> {
-  // In one batch with the target's base: a restart that finds this base must apply the split again.
-  void enqueueCommit(replicas, source).then(() =>
-    leadAfterSplit(replicas, { source, target }, split.entry.term),
-  );
+  // Before the target's base: a restart that finds this base must apply the split again.
+  void enqueueCommit(replicas, source);
   const parts = [{ name: borrowedPart, byteLength: 0 }];
   guard(replicas, target, () =>
     seedLog(target.raft, baseOf(replicas, split, { stored: undefined, parts })),
   );
-  markDirty(replicas, target);
-  await holdApplying(replicas, target, 'awaitingSplit', () => {
-    replicas.loop.runTurn();
-    return lend(replicas, { source, target }, split);
-  });
+  void enqueueCommit(replicas, source, { behind: target }).then(() =>
+    leadAfterSplit(replicas, { source, target }, split.entry.term),
+  );
+  await holdApplying(replicas, target, 'awaitingSplit', () =>
+    lend(replicas, { source, target }, split),
+  );
 }
 
 /** @throws APPLY_FAILED */
@@ -114,11 +113,8 @@ async function seedFromDisk(
     sweepSnapshots(replicas, target);
   }
   if (isRetired(replicas.cluster.map, target.id)) return;
-  // The turn queues the target's base, so the write below is not durable before it.
-  markDirty(replicas, target);
-  replicas.loop.runTurn();
+  await enqueueCommit(replicas, source, { behind: target });
   if (target.stopped !== undefined && target.storage.baseIndex === 0) throw target.stopped;
-  await enqueueCommit(replicas, source);
   leadAfterSplit(replicas, { source, target }, split.entry.term);
 }
 

@@ -10,7 +10,7 @@ import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { enqueueCommit } from '../storage/queue.ts';
+import { enqueueCommit, storeMeta } from '../storage/queue.ts';
 
 interface PromiseRequest {
   readonly partitionId: PartitionId;
@@ -84,7 +84,7 @@ async function storeLength(
 ): Promise<void> {
   if (replicas.promises.isStoring) return;
   replicas.promises.isStoring = true;
-  replicas.writer.meta.set(metaKeys.promiseMs, encodeNumber(durationMs));
+  storeMeta(replicas, metaKeys.promiseMs, encodeNumber(durationMs));
   await enqueueCommit(replicas, partition);
   replicas.promises.storedMs = durationMs;
   replicas.promises.isStoring = false;

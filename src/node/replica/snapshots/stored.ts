@@ -65,12 +65,9 @@ export async function openStored(
 }
 
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
-export function noteBaseStored(replicas: Replicas, partition: Partition, base: LogBase): void {
-  const { storage } = partition;
-  storage.baseNames.shift();
-  storage.durableBase = descriptorOf(base.data);
+export function noteBaseStored(replicas: Replicas, partition: Partition): void {
   sweepSnapshots(replicas, partition);
-  if (storage.durableBase?.range?.isReleased !== true) return;
+  if (partition.storage.durableBase?.range?.isReleased !== true) return;
   partition.applying.units.push({ kind: 'release' });
   replicas.turns.toApply.add(partition);
 }

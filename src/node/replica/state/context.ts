@@ -23,6 +23,7 @@ import {
 } from './transfers.ts';
 import type { Turns } from './turns.ts';
 import { newTurns } from './turns.ts';
+import type { StorageRequest } from './writer.ts';
 import { newStorageWriter, type StorageWriter } from './writer.ts';
 
 /** All that the replicas ask of the layers above them. */
@@ -43,6 +44,8 @@ export interface ReplicaOwner {
 export interface Loop {
   /** Runs a turn now. */
   readonly runTurn: () => void;
+  /** Continues what has waited for a storage request. */
+  readonly handleDurable: (request: StorageRequest) => void;
   /** Stops a replica, because an invariant is broken or its state machine failed. */
   readonly stopPartition: (partition: Partition, cause: unknown) => void;
 }

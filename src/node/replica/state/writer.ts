@@ -17,24 +17,38 @@ export interface StorageRequest {
   readonly onDurable?: (() => void) | undefined;
 }
 
-/** The state while the disk is full. */
-interface FullDisk {
-  /** When the first write was rejected, on the monotonic clock. */
-  readonly sinceMs: number;
-  retryAtTick: number;
-}
+/** What the writer is doing. */
+export type WriterStage =
+  | 'idle'
+  /** A batch is being written and synced. */
+  | 'syncing'
+  /** What waited for an idle disk is being written, without a sync. */
+  | 'flushing'
+  /** The disk has rejected the last write with DISK_FULL. Requests stay queued. */
+  | 'full'
+  /** A batch is being written to a disk that was full. */
+  | 'retrying'
+  /** A write has failed, and the node has stopped. */
+  | 'failed';
 
 export interface StorageWriter {
+  stage: WriterStage;
+  /** The requests of the running write. */
+  batch: readonly StorageRequest[];
   /** Requests for the next batch, in order. */
   queue: StorageRequest[];
+  /** Each queues a request behind the work that the cores hand out next. At most one per running split. */
+  readonly trailing: (() => void)[];
   /** Partitions whose proposals wait until the disk is idle. */
   readonly proposers: Set<Partition>;
   /** Includes every running partition that has a `lazyHardState`. */
   readonly lazy: Set<Partition>;
   /** When the running write started, on the monotonic clock; undefined while the disk is idle. */
   busySinceMs: number | undefined;
-  /** Set by a write that was rejected with DISK_FULL, until a later one succeeds. */
-  full: FullDisk | undefined;
+  /** When a full disk first rejected a write, on the same clock; undefined once a write has succeeded. */
+  fullSinceMs: number | undefined;
+  /** When the stage `full` ends. */
+  retryAtTick: number;
   /** Resolved after every write. */
   idleWaits: (() => void)[];
   /** Metadata of the node for the next write. */
@@ -43,25 +57,31 @@ export interface StorageWriter {
   readonly lazyMeta: Map<string, Uint8Array>;
   /** When the last synced write for a partition began; 0 before the first one. */
   syncedAt: Timestamp;
-  /** Whether peers were told that time (`formation/starts.ts`). */
-  isSyncTold: boolean;
+  /** `syncedAt` has changed since the peers were last told of it. */
+  hasSyncNews: boolean;
   /** Synced writes that have succeeded since the start, and how long they took together. */
   syncCount: number;
   syncMs: number;
 }
 
+export const noRequests: readonly StorageRequest[] = [];
+
 export function newStorageWriter(): StorageWriter {
   return {
+    stage: 'idle',
+    batch: noRequests,
     queue: [],
+    trailing: [],
     proposers: new Set(),
     lazy: new Set(),
     busySinceMs: undefined,
-    full: undefined,
+    fullSinceMs: undefined,
+    retryAtTick: 0,
     idleWaits: [],
     meta: new Map(),
     lazyMeta: new Map(),
     syncedAt: 0,
-    isSyncTold: true,
+    hasSyncNews: false,
     syncCount: 0,
     syncMs: 0,
   };

@@ -5,6 +5,7 @@ import { releaseOf } from '../../peers/features.ts';
 import { levelOf } from '../../peers/releases.ts';
 import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Replicas } from '../state/context.ts';
+import { storeMeta } from './queue.ts';
 
 /** @param unheardLevel counts for the members that this node has not heard itself */
 export function reviewLevel(replicas: Replicas, unheardLevel: number): void {
@@ -17,5 +18,5 @@ export function reviewLevel(replicas: Replicas, unheardLevel: number): void {
   const level = Math.min(levelOf(ownGeneration), ...levels);
   if (level === releases.clusterLevel) return;
   releases.clusterLevel = level;
-  replicas.writer.meta.set(metaKeys.clusterLevel, encodeNumber(level));
+  storeMeta(replicas, metaKeys.clusterLevel, encodeNumber(level));
 }

@@ -1,8 +1,12 @@
-// Queues the storage requests of all partitions for the node's only writer (`loop/storage-writer.ts`).
+// Queues what the node's only writer (`writer.ts`) has to store: the requests of all partitions, in
+// order, and the node's metadata.
 
-import type { LogBase, PartitionId, PartitionWrite } from '../../../ports/wal.ts';
+import { assert } from '../../../base/assert.ts';
+import type { PartitionId, PartitionWrite } from '../../../ports/wal.ts';
+import type { StorageAppend } from '../../../raft/ready.ts';
+import type { HardState } from '../../../raft/types.ts';
 import { payloadBytesOf } from '../../../raft/types.ts';
-import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
@@ -19,7 +23,7 @@ export function isWriterBusy(replicas: Replicas): boolean {
 }
 
 export function isDiskFull(replicas: Replicas): boolean {
-  return replicas.writer.full !== undefined;
+  return replicas.writer.fullSinceMs !== undefined;
 }
 
 /**
@@ -34,17 +38,29 @@ export function isQueueFull(
   return isLong || requestBytes >= queuedWindowsMax * inflightBytesMax;
 }
 
-export function enqueue(replicas: Replicas, parts: Omit<StorageRequest, 'bytes'>): void {
-  const { partition, write, mustSync, responses, snapshot, onDurable } = parts;
-  const bytes = payloadBytesOf(write.entries);
-  partition.storage.requests += 1;
-  partition.storage.requestBytes += bytes;
-  replicas.writer.queue.push({ bytes, partition, write, mustSync, responses, snapshot, onDurable });
-}
-
-export function noteBase(partition: Partition, base: LogBase): void {
-  partition.storage.baseIndex = base.index;
-  partition.storage.baseNames.push(storedName(base.data));
+/** Queues the storage work of a `Ready`. */
+export function enqueueAppend(
+  replicas: Replicas,
+  partition: Partition,
+  request: StorageAppend,
+): void {
+  const { hardState, snapshot, entries, responses } = request;
+  // Cached pages may contain entries of a superseded term from here on.
+  if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
+  const wasLazy = partition.storage.lazyHardState !== undefined;
+  const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
+  if (promise !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
+  if (promise === undefined && !request.mustSync && responses.length === 0) return;
+  const write = partitionWrite(partition.id, {
+    hardState: promise,
+    base: snapshot,
+    resetLog: snapshot !== undefined,
+    entries,
+  });
+  if (snapshot !== undefined) partition.pages.clear();
+  // Later acknowledgements depend on a committed configuration, so it must survive a crash.
+  const mustSync = request.mustSync || request.mustKeepCommit;
+  enqueue(replicas, { partition, write, mustSync, responses, snapshot });
 }
 
 /** Stores a new base after a checkpoint, or compacts the log below the current one. */
@@ -53,35 +69,65 @@ export function enqueueBase(
   partition: Partition,
   parts: Partial<Omit<PartitionWrite, 'partitionId' | 'entries'>>,
 ): void {
-  if (parts.base !== undefined) noteBase(partition, parts.base);
-  enqueue(replicas, {
-    partition,
-    write: partitionWrite(partition.id, parts),
-    mustSync: true,
-    responses: [],
-    snapshot: undefined,
-  });
+  enqueue(replicas, { partition, write: partitionWrite(partition.id, parts) });
   markDirty(replicas, partition);
 }
 
 /**
- * Stores the commit index, which usually waits for an idle disk. Resolves when that and all requests before it are durable;
+ * Stores the commit index, which usually waits for an idle disk. Resolves when the commit index and all requests before it are durable;
  * never, if the node fails first.
+ *
+ * @param behind a partition whose core has something to store, which must come first
  */
-export function enqueueCommit(replicas: Replicas, partition: Partition): Promise<void> {
-  const { prevHardState: hardState } = partition.raft;
-  const write = partitionWrite(partition.id, { hardState });
+export function enqueueCommit(
+  replicas: Replicas,
+  partition: Partition,
+  { behind }: { readonly behind?: Partition } = {},
+): Promise<void> {
   return new Promise((onDurable) => {
-    enqueue(replicas, {
-      partition,
-      write,
-      mustSync: true,
-      responses: [],
-      snapshot: undefined,
-      onDurable,
-    });
-    markDirty(replicas, partition);
+    const enqueueNow = (): void => {
+      const write = partitionWrite(partition.id, { hardState: partition.raft.prevHardState });
+      enqueue(replicas, { partition, write, onDurable });
+    };
+    if (behind === undefined) enqueueNow();
+    else replicas.writer.trailing.push(enqueueNow);
+    markDirty(replicas, behind ?? partition);
   });
+}
+
+/** Queues the requests that had to wait until the loop has taken the work of all dirty cores. */
+export function enqueueTrailing({ writer: { trailing } }: Replicas): void {
+  while (trailing.length > 0) trailing.shift()?.();
+}
+
+/** Makes the partition dirty when the running write has ended. */
+export function proposeAfterWrite({ writer }: Replicas, partition: Partition): void {
+  writer.proposers.add(partition);
+}
+
+/** Stores metadata of the node with the next write, which the next turn starts. */
+export function storeMeta({ writer }: Replicas, key: string, value: Uint8Array): void {
+  writer.meta.set(key, value);
+}
+
+/** Stores metadata that is not worth a sync of its own. */
+export function storeMetaLazily({ writer }: Replicas, key: string, value: Uint8Array): void {
+  (writer.meta.has(key) ? writer.meta : writer.lazyMeta).set(key, value);
+}
+
+/** Whether all that was given to `storeMeta` is durable. */
+export function isMetaStored(replicas: Replicas): boolean {
+  return replicas.writer.meta.size === 0 && !isWriterBusy(replicas);
+}
+
+/** Takes a durable request out of the counts of its partition. */
+export function dequeue({ partition: { storage }, write, bytes }: StorageRequest): void {
+  assert(storage.requests > 0, 'a request is completed once');
+  storage.requests -= 1;
+  storage.requestBytes -= bytes;
+  if (write.base === undefined) return;
+  storage.baseNames.shift();
+  storage.durableBase = descriptorOf(write.base.data);
 }
 
 /** A partition's part of a batch. Fields missing in `parts` leave the stored values unchanged. */
@@ -91,4 +137,41 @@ export function partitionWrite(
 ): PartitionWrite {
   const { hardState, base, resetLog = false, entries = [], compactThroughIndex } = parts;
   return { partitionId, hardState, base, resetLog, entries, compactThroughIndex };
+}
+
+function enqueue(
+  replicas: Replicas,
+  parts: Pick<StorageRequest, 'partition' | 'write'> & Partial<StorageRequest>,
+): void {
+  const { partition, write, mustSync = true, responses = [], snapshot, onDurable } = parts;
+  const { storage } = partition;
+  const bytes = payloadBytesOf(write.entries);
+  if (write.base !== undefined) {
+    storage.baseIndex = write.base.index;
+    storage.baseNames.push(storedName(write.base.data));
+  }
+  storage.requests += 1;
+  storage.requestBytes += bytes;
+  replicas.writer.queue.push({ bytes, partition, write, mustSync, responses, snapshot, onDurable });
+}
+
+/**
+ * Decides when a hard state is written. A new term or vote goes into the current batch. If only the commit index is
+ * new, it waits for an idle disk: in a small batch, this row would cost more than the entries. The exception is a
+ * commit index that covers a membership change, which must not be lost.
+ */
+function promiseOf(
+  partition: Partition,
+  hardState: HardState,
+  mustKeepCommit: boolean,
+): HardState | undefined {
+  const { promised } = partition.storage;
+  const isPromised = hardState.term === promised.term && hardState.votedFor === promised.votedFor;
+  if (isPromised && !mustKeepCommit) {
+    partition.storage.lazyHardState = hardState;
+    return undefined;
+  }
+  partition.storage.promised = hardState;
+  partition.storage.lazyHardState = undefined;
+  return hardState;
 }

@@ -1,100 +1,121 @@
 // The node's only writer. The storage requests of all partitions form one batch with one sync; those that arrive
-// during a write form the next batch (group commit without timers). Responses are released in the order of the
-// requests, once these are durable. A failed write is never retried: the node stops. A write that a full disk
+// during a write form the next batch (group commit without timers). The loop hears of the requests in their order,
+// once they are durable. A failed write is never retried: the node stops. A write that a full disk
 // rejected has stored nothing, so its requests stay at the head of the queue and are retried after a pause.
 
+import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { PartitionWrite } from '../../../ports/wal.ts';
-import { restartElectionTimer } from '../../../raft/raft.ts';
-import type { StorageAppend } from '../../../raft/ready.ts';
-import type { HardState, Message } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/context.ts';
 import { noteDuration } from '../../shared/telemetry/probes.ts';
 import { noteMarkStored, writeMark } from '../../shared/time/marks.ts';
-import { trimCache } from '../apply/tail-cache.ts';
 import { handOverAll } from '../leadership/giving-up.ts';
-import { noteRangeStored } from '../ranges/screening.ts';
-import { endLoan } from '../ranges/splitting.ts';
-import { dropPassedDraft } from '../snapshots/receiving.ts';
-import { enqueueRestore } from '../snapshots/restoring.ts';
-import { noteBaseStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import type { StorageRequest, StorageWriter } from '../state/writer.ts';
-import { expectTurn, markIfWorking, sendMessage, stepPartition } from '../turns.ts';
-import { enqueue, isDiskFull, isWriterBusy, noteBase, partitionWrite } from './queue.ts';
+import type { StorageWriter, WriterStage } from '../state/writer.ts';
+import { noRequests } from '../state/writer.ts';
+import { expectTurn } from '../turns.ts';
+import { dequeue, isDiskFull, isWriterBusy, partitionWrite } from './queue.ts';
 
 /** Ticks between two attempts to write to a full disk. */
 const fullRetryTicks = 10;
 
-/** Queues the storage work of a `Ready`. */
-export function enqueueAppend(
-  replicas: Replicas,
-  partition: Partition,
-  request: StorageAppend,
-): void {
-  const { hardState, snapshot, entries } = request;
-  // Cached pages may contain entries of a superseded term from here on.
-  if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
-  const wasLazy = partition.storage.lazyHardState !== undefined;
-  const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
-  if (promise !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
-  if (promise === undefined && !request.mustSync && request.responses.length === 0) return;
-  const write = partitionWrite(partition.id, {
-    hardState: promise,
-    base: snapshot,
-    resetLog: snapshot !== undefined,
-    entries,
-  });
-  if (snapshot !== undefined) {
-    noteBase(partition, snapshot);
-    partition.pages.clear();
-  }
-  enqueue(replicas, {
-    partition,
-    write,
-    // Later acknowledgements depend on this configuration, so it must survive a crash.
-    mustSync: request.mustSync || request.mustKeepCommit,
-    responses: request.responses,
-    snapshot,
-  });
-}
-
-/**
- * Decides when a hard state is written. A new term or vote goes into the current batch. If only the commit index is
- * new, it waits for an idle disk: in a small batch, this row would cost more than the entries. The exception is a
- * commit index that covers a membership change, which must not be lost.
- */
-function promiseOf(
-  partition: Partition,
-  hardState: HardState,
-  mustKeepCommit: boolean,
-): HardState | undefined {
-  const { promised } = partition.storage;
-  const isPromised = hardState.term === promised.term && hardState.votedFor === promised.votedFor;
-  if (isPromised && !mustKeepCommit) {
-    partition.storage.lazyHardState = hardState;
-    return undefined;
-  }
-  partition.storage.promised = hardState;
-  partition.storage.lazyHardState = undefined;
-  return hardState;
-}
+const nextStages: Readonly<Record<WriterStage, readonly WriterStage[]>> = {
+  idle: ['syncing', 'flushing'],
+  syncing: ['idle', 'full', 'failed'],
+  flushing: ['idle', 'full', 'failed'],
+  full: ['retrying'],
+  retrying: ['idle', 'full', 'failed'],
+  failed: [],
+};
 
 /** Starts the next write if the disk is idle and something must become durable. */
 export function startWrite(replicas: Replicas): void {
-  const { writer } = replicas;
-  if (isDiskFull(replicas) && replicas.node.isReplaying) failReplay(replicas);
-  if (isWriterBusy(replicas) || isDiskFull(replicas) || replicas.node.state === 'failed') return;
-  if (writer.queue.length === 0 && writer.meta.size === 0) return;
-  const requests = takeRequests(writer);
-  if (writer.meta.size === 0 && !requests.some((request) => request.mustSync)) {
+  const { writer, node } = replicas;
+  if (isDiskFull(replicas) && node.isReplaying) failReplay(replicas);
+  if (writer.stage !== 'idle' || node.state === 'failed') return;
+  if (writer.meta.size > 0 || writer.queue.some((request) => request.mustSync)) {
+    store(replicas, 'syncing');
+  } else if (writer.queue.length > 0) {
     // Everything queued earlier is durable, and a commit index alone needs no write of its own.
-    complete(replicas, requests);
+    takeBatch(writer);
+    completeBatch(replicas);
     wakeIdleWaits(writer);
-    return;
   }
-  store(replicas, requests);
+}
+
+/**
+ * Retries a write that a full disk rejected. Called at every tick. Without requests, it writes only metadata, to find
+ * out whether there is room again.
+ */
+export function retryWrite(replicas: Replicas): void {
+  const { writer, node } = replicas;
+  if (writer.stage === 'full' && node.state !== 'failed' && node.tickCount >= writer.retryAtTick)
+    store(replicas, 'retrying');
+}
+
+/** Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync. */
+export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
+  const { writer, node } = replicas;
+  if (writer.stage !== 'idle' || node.state === 'failed' || writer.queue.length > 0) return;
+  const flushed = [...writer.lazy].flatMap((partition) => {
+    const { lazyHardState: hardState } = partition.storage;
+    if (hardState !== undefined && partition.stopped === undefined)
+      return [{ partition, hardState }];
+    writer.lazy.delete(partition);
+    return [];
+  });
+  if (flushed.length === 0 && writer.lazyMeta.size === 0) return;
+  enterStage(replicas, 'flushing');
+  const writes = flushed.map(({ partition, hardState }) =>
+    partitionWrite(partition.id, { hardState }),
+  );
+  try {
+    await write(replicas, writes, false);
+  } catch (error) {
+    return handleFailure(replicas, error);
+  }
+  enterStage(replicas, 'idle');
+  for (const { partition, hardState } of flushed) {
+    // A newer hard state, set during the write, waits for the next flush.
+    if (partition.storage.lazyHardState === hardState) partition.storage.lazyHardState = undefined;
+  }
+  resumeAfterWrite(replicas);
+}
+
+/** For closing: stores all that is queued, and then what waits for an idle disk. */
+export async function drainWriter(replicas: Replicas): Promise<void> {
+  const { writer, node } = replicas;
+  const isOver = (): boolean => node.state === 'failed' || writer.stage === 'failed';
+  while ((isWriterBusy(replicas) || writer.queue.length > 0) && !isOver()) {
+    await new Promise<void>((resolve) => {
+      writer.idleWaits.push(resolve);
+      startWrite(replicas);
+    });
+  }
+  if (node.state === 'closing') await flushLazyHardStates(replicas);
+}
+
+/** For a closed node. The requests that a blocked disk has not stored were never acknowledged. */
+export function dropQueuedRequests({ writer }: Replicas): void {
+  writer.queue = [];
+}
+
+/** Whether a partition has had a synced write since this was last asked. */
+export function takeSyncNews({ writer }: Replicas): boolean {
+  const { hasSyncNews } = writer;
+  writer.hasSyncNews = false;
+  return hasSyncNews;
+}
+
+function enterStage(replicas: Replicas, stage: WriterStage): void {
+  const { writer } = replicas;
+  assert(
+    nextStages[writer.stage].includes(stage),
+    'one write runs at a time, and none after a failure',
+  );
+  writer.stage = stage;
+  const isWriting = stage === 'syncing' || stage === 'flushing' || stage === 'retrying';
+  writer.busySinceMs = isWriting ? nowMs(replicas) : undefined;
 }
 
 /** No timer retries a write while the node starts, so a step that waits for one would never end. */
@@ -106,130 +127,37 @@ function failReplay(replicas: Replicas): void {
   }
 }
 
-/**
- * Retries a write that a full disk rejected. Called at every tick. Without requests, it writes only metadata, to find
- * out whether there is room again.
- */
-export function retryWrite(replicas: Replicas): void {
-  const { full } = replicas.writer;
-  if (full === undefined || isWriterBusy(replicas) || replicas.node.state === 'failed') return;
-  if (replicas.node.tickCount < full.retryAtTick) return;
-  store(replicas, takeRequests(replicas.writer));
-}
-
-function takeRequests(writer: StorageWriter): readonly StorageRequest[] {
-  const requests = writer.queue;
+function takeBatch(writer: StorageWriter): void {
+  assert(writer.batch.length === 0, 'requests are completed in their order');
+  writer.batch = writer.queue;
   writer.queue = [];
-  return requests;
 }
 
-function store(replicas: Replicas, requests: readonly StorageRequest[]): void {
+function store(replicas: Replicas, stage: 'syncing' | 'retrying'): void {
   const { writer } = replicas;
-  const startMs = nowMs(replicas);
-  writer.busySinceMs = startMs;
-  const writes = requests.map((request) => request.write);
+  enterStage(replicas, stage);
+  takeBatch(writer);
+  const writes = writer.batch.map((request) => request.write);
   write(replicas, writes, true).then(
     () => {
-      writer.busySinceMs = undefined;
-      const syncMs = nowMs(replicas) - startMs;
+      const syncMs = nowMs(replicas) - must(writer.busySinceMs, 'the write was running');
+      enterStage(replicas, 'idle');
       writer.syncCount += 1;
       writer.syncMs += syncMs;
       noteDuration(replicas, 'sync', syncMs);
       noteRoom(replicas);
-      // `resumeAfterWrite` runs it.
+      // `resumeAfterWrite` runs that turn.
       expectTurn(replicas.turns);
-      if (replicas.node.state !== 'failed') complete(replicas, requests);
+      if (replicas.node.state !== 'failed') completeBatch(replicas);
       resumeAfterWrite(replicas);
     },
     (error: unknown) => {
-      writer.busySinceMs = undefined;
-      if (isKommanderError(error, 'DISK_FULL')) {
-        // Nothing was written, so keep the order of the requests.
-        writer.queue = [...requests, ...writer.queue];
-        noteFull(replicas, error);
-        resumeAfterWrite(replicas);
-        return;
-      }
-      failWriter(replicas, error);
-      wakeIdleWaits(writer);
+      // None of the batch is durable, so its requests keep their place.
+      writer.queue = [...writer.batch, ...writer.queue];
+      writer.batch = noRequests;
+      handleFailure(replicas, error);
     },
   );
-}
-
-function noteFull(replicas: Replicas, error: KommanderError): void {
-  const { writer } = replicas;
-  const retryAtTick = replicas.node.tickCount + fullRetryTicks;
-  if (writer.full !== undefined) {
-    writer.full.retryAtTick = retryAtTick;
-    return;
-  }
-  writer.full = { sinceMs: nowMs(replicas), retryAtTick };
-  replicas.observe({ level: 'error', name: 'disk-full', fields: { error } });
-}
-
-function noteRoom(replicas: Replicas): void {
-  const { writer } = replicas;
-  if (writer.full === undefined) return;
-  const fullMs = nowMs(replicas) - writer.full.sinceMs;
-  writer.full = undefined;
-  replicas.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
-}
-
-/** Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync. */
-export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
-  const { writer } = replicas;
-  if (isWriterBusy(replicas) || isDiskFull(replicas) || replicas.node.state === 'failed') return;
-  if (writer.queue.length > 0) return;
-  const flushed = [...writer.lazy].flatMap((partition) => {
-    const {
-      storage: { lazyHardState: hardState },
-      stopped,
-    } = partition;
-    if (hardState !== undefined && stopped === undefined) return [{ partition, hardState }];
-    writer.lazy.delete(partition);
-    return [];
-  });
-  if (flushed.length === 0 && writer.lazyMeta.size === 0) return;
-  writer.busySinceMs = nowMs(replicas);
-  const writes = flushed.map(({ partition, hardState }) =>
-    partitionWrite(partition.id, { hardState }),
-  );
-  try {
-    await write(replicas, writes, false);
-    for (const { partition, hardState } of flushed) {
-      // A newer hard state, set during the write, waits for the next flush.
-      if (partition.storage.lazyHardState === hardState)
-        partition.storage.lazyHardState = undefined;
-    }
-  } catch (error) {
-    if (isKommanderError(error, 'DISK_FULL')) noteFull(replicas, error);
-    else failWriter(replicas, error);
-  } finally {
-    writer.busySinceMs = undefined;
-  }
-  resumeAfterWrite(replicas);
-}
-
-/** Continues the work that waited for an idle disk. */
-function resumeAfterWrite(replicas: Replicas): void {
-  const { writer } = replicas;
-  for (const partition of writer.proposers) replicas.turns.dirty.add(partition);
-  if (writer.proposers.size > 0) writer.proposers.clear();
-  wakeIdleWaits(writer);
-  replicas.loop.runTurn();
-}
-
-/** Resolves when no write is running or queued. */
-export async function writerIdle(replicas: Replicas): Promise<void> {
-  while (
-    (isWriterBusy(replicas) || replicas.writer.queue.length > 0) &&
-    replicas.node.state !== 'failed'
-  ) {
-    await new Promise<void>((resolve) => {
-      replicas.writer.idleWaits.push(resolve);
-      startWrite(replicas);
-    });
-  }
 }
 
 async function write(
@@ -256,47 +184,31 @@ async function write(
   // Metadata alone does not count: peers would store each other's times for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;
-  writer.isSyncTold = false;
+  writer.hasSyncNews = true;
 }
 
-function complete(replicas: Replicas, requests: readonly StorageRequest[]): void {
-  for (const request of requests) {
+function completeBatch(replicas: Replicas): void {
+  const { writer } = replicas;
+  const { batch } = writer;
+  writer.batch = noRequests;
+  for (const request of batch) {
     try {
-      completeOne(replicas, request);
+      dequeue(request);
+      replicas.loop.handleDurable(request);
     } catch (error) {
-      // The responses of the other requests are durable all the same.
+      // The other requests are durable all the same.
       replicas.loop.stopPartition(request.partition, error);
     }
   }
 }
 
-function completeOne(replicas: Replicas, request: StorageRequest): void {
-  const { partition, write, responses, snapshot } = request;
-  partition.storage.requests -= 1;
-  partition.storage.requestBytes -= request.bytes;
-  if (write.base !== undefined) {
-    noteBaseStored(replicas, partition, write.base);
-    dropPassedDraft(replicas, partition);
-    endLoan(replicas, partition);
-  }
-  request.onDurable?.();
-  if (partition.stopped !== undefined) return;
-  if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
-  for (const response of responses) deliver(replicas, partition, response);
-  if (write.base !== undefined) noteRangeStored(replicas, partition);
-  trimCache(partition, replicas.partitions.size);
-  markIfWorking(replicas, partition);
-}
-
-function deliver(replicas: Replicas, partition: Partition, response: Message): void {
-  // The election timer starts when the vote is durable, so that a slow disk does not shorten the campaign.
-  const isVote = response.type === 'requestVoteResponse' && !response.preVote && !response.rejected;
-  if (isVote) restartElectionTimer(partition.raft);
-  if (!('to' in response) || response.to === partition.raft.id) {
-    stepPartition(replicas, partition, response);
-  } else {
-    sendMessage(replicas, partition, response);
-  }
+/** Continues the work that waited for an idle disk. */
+function resumeAfterWrite(replicas: Replicas): void {
+  const { writer } = replicas;
+  for (const partition of writer.proposers) replicas.turns.dirty.add(partition);
+  if (writer.proposers.size > 0) writer.proposers.clear();
+  wakeIdleWaits(writer);
+  replicas.loop.runTurn();
 }
 
 function wakeIdleWaits(writer: StorageWriter): void {
@@ -305,11 +217,28 @@ function wakeIdleWaits(writer: StorageWriter): void {
   for (const wake of waits) wake();
 }
 
-function failWriter(replicas: Replicas, cause: unknown): void {
-  handOverAll(replicas);
-  const error = new KommanderError(
-    'the log could not be written, and the node stopped taking part in the cluster; check the disk, then restart the node',
-    { code: 'WAL_FAILED', cause },
-  );
-  replicas.failNode(error);
+function handleFailure(replicas: Replicas, error: unknown): void {
+  const { writer } = replicas;
+  if (isKommanderError(error, 'DISK_FULL')) {
+    enterStage(replicas, 'full');
+    writer.retryAtTick = replicas.node.tickCount + fullRetryTicks;
+    const isNews = writer.fullSinceMs === undefined;
+    writer.fullSinceMs ??= nowMs(replicas);
+    if (isNews) replicas.observe({ level: 'error', name: 'disk-full', fields: { error } });
+  } else {
+    enterStage(replicas, 'failed');
+    handOverAll(replicas);
+    const message =
+      'the log could not be written, and the node stopped taking part in the cluster; check the disk, then restart the node';
+    replicas.failNode(new KommanderError(message, { code: 'WAL_FAILED', cause: error }));
+  }
+  resumeAfterWrite(replicas);
+}
+
+function noteRoom(replicas: Replicas): void {
+  const { writer } = replicas;
+  if (writer.fullSinceMs === undefined) return;
+  const fullMs = nowMs(replicas) - writer.fullSinceMs;
+  writer.fullSinceMs = undefined;
+  replicas.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
 }

@@ -40,7 +40,7 @@ export function nodeReport(services: Services): NodeReport {
     meters: metersJson(services.replicas),
     disk: {
       space: services.replicas.wal.space?.(),
-      fullMs: writer.full && msSince(services, writer.full.sinceMs),
+      fullMs: writer.fullSinceMs === undefined ? undefined : msSince(services, writer.fullSinceMs),
       syncMs: recentSyncMs(services),
       busyMs: busyMs(services),
     },

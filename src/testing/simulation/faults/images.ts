@@ -2,6 +2,7 @@
 // machines. Such a node has forgotten votes and acknowledged entries, and its peers must notice
 // before it takes part.
 
+import { isMetaStored } from '../../../node/replica/storage/queue.ts';
 import { copyMachineStore } from '../platform/machine-store.ts';
 import { beginLater, endLife } from '../processes/lives.ts';
 import type { Seat, World } from '../world.ts';
@@ -66,6 +67,6 @@ function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
     if (other.isLost || other.nodeId === nodeId) return true;
     const host = other.life?.host;
     if (host?.peers.table.get(nodeId)?.start?.startId !== startId) return false;
-    return host.replicas.writer.meta.size === 0 && host.replicas.writer.busySinceMs === undefined;
+    return isMetaStored(host.replicas);
   });
 }

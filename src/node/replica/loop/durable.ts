@@ -1,0 +1,40 @@
+import { restartElectionTimer } from '../../../raft/raft.ts';
+import type { Message } from '../../../raft/types.ts';
+import { trimCache } from '../apply/tail-cache.ts';
+import { noteRangeStored } from '../ranges/screening.ts';
+import { endLoan } from '../ranges/splitting.ts';
+import { dropPassedDraft } from '../snapshots/receiving.ts';
+import { enqueueRestore } from '../snapshots/restoring.ts';
+import { noteBaseStored } from '../snapshots/stored.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import type { StorageRequest } from '../state/writer.ts';
+import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
+
+/** Called by the writer, in the order of the requests. */
+export function handleDurable(replicas: Replicas, request: StorageRequest): void {
+  const { partition, write, responses, snapshot } = request;
+  if (write.base !== undefined) {
+    noteBaseStored(replicas, partition);
+    dropPassedDraft(replicas, partition);
+    endLoan(replicas, partition);
+  }
+  request.onDurable?.();
+  if (partition.stopped !== undefined) return;
+  if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
+  for (const response of responses) deliver(replicas, partition, response);
+  if (write.base !== undefined) noteRangeStored(replicas, partition);
+  trimCache(partition, replicas.partitions.size);
+  markIfWorking(replicas, partition);
+}
+
+function deliver(replicas: Replicas, partition: Partition, response: Message): void {
+  // The election timer starts when the vote is durable, so that a slow disk does not shorten the campaign.
+  const isVote = response.type === 'requestVoteResponse' && !response.preVote && !response.rejected;
+  if (isVote) restartElectionTimer(partition.raft);
+  if (!('to' in response) || response.to === partition.raft.id) {
+    stepPartition(replicas, partition, response);
+  } else {
+    sendMessage(replicas, partition, response);
+  }
+}
