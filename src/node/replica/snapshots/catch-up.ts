@@ -7,7 +7,7 @@ import { hasContact } from '../../peers/contact.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { CatchUp } from '../state/snapshots.ts';
+import type { CatchUp } from '../state/snapshots/snapshots.ts';
 
 /** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */
 const keptIntervalsMax = 8;

@@ -12,7 +12,7 @@ import { submitTransfer } from '../leadership/leadership.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { LogSearch } from '../state/snapshots.ts';
+import type { LogSearch } from '../state/snapshots/snapshots.ts';
 
 /** For the answers of the voters, and again for each transfer. */
 const waitElections = 2;

@@ -27,7 +27,7 @@ import { mergeTimestamp } from '../../shared/time/stamping.ts';
 import { isLending } from '../ranges/loans.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotReceive } from '../state/snapshots.ts';
+import type { SnapshotReceive } from '../state/snapshots/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import { isSame, transmit } from './pieces.ts';

@@ -15,7 +15,7 @@ import { decodePayload } from '../../shared/formats/payload.ts';
 import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Hold, Mark } from '../state/snapshots.ts';
+import type { Hold, Mark } from '../state/snapshots/snapshots.ts';
 import { enqueueBase, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';

@@ -8,7 +8,7 @@ import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotServe } from '../state/transfers.ts';
+import type { SnapshotServe } from '../state/snapshots/transfers.ts';
 import { peerWindowBytes, readPiece } from './piece-buffers.ts';
 import {
   closeReader,

@@ -26,7 +26,7 @@ import { ledgerBytes } from '../ledger/replica.ts';
 import { isLending } from '../ranges/loans.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotWait } from '../state/snapshots.ts';
+import type { SnapshotWait } from '../state/snapshots/snapshots.ts';
 import { enqueueBase } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
 import { allowCompaction } from './retention.ts';

@@ -13,18 +13,18 @@ import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import type { Partition } from './partition.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
-import { newPacing, type Pacing } from './ticks/pacing.ts';
-import type { NodeQuiet } from './ticks/quiet.ts';
 import {
   type CheckpointSchedule,
   type NodeSnapshots,
   newCheckpointSchedule,
   newNodeSnapshots,
-} from './transfers.ts';
+} from './snapshots/transfers.ts';
+import type { StorageRequest } from './storage/writer.ts';
+import { newStorageWriter, type StorageWriter } from './storage/writer.ts';
+import { newPacing, type Pacing } from './ticks/pacing.ts';
+import type { NodeQuiet } from './ticks/quiet.ts';
 import type { Turns } from './turns.ts';
 import { newTurns } from './turns.ts';
-import type { StorageRequest } from './writer.ts';
-import { newStorageWriter, type StorageWriter } from './writer.ts';
 
 /** All that the replicas ask of the layers above them. */
 export interface ReplicaOwner {

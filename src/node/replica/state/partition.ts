@@ -42,8 +42,8 @@ import {
   newSnapshots,
   type Retention,
   type Snapshots,
-} from './snapshots.ts';
-import type { PartitionStorage } from './storage.ts';
+} from './snapshots/snapshots.ts';
+import type { PartitionStorage } from './storage/queue.ts';
 import type { Pace } from './ticks/pacing.ts';
 import { newQuiet, type Quiet } from './ticks/quiet.ts';
 

@@ -9,7 +9,7 @@ import { payloadBytesOf } from '../../../raft/types.ts';
 import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { StorageRequest } from '../state/writer.ts';
+import type { StorageRequest } from '../state/storage/writer.ts';
 import { markDirty } from '../turns.ts';
 
 /**

@@ -11,8 +11,8 @@ import { noteDuration } from '../../shared/telemetry/probes.ts';
 import { noteMarkStored, writeMark } from '../../shared/time/marks.ts';
 import { handOverAll } from '../leadership/giving-up.ts';
 import type { Replicas } from '../state/context.ts';
-import type { StorageWriter, WriterStage } from '../state/writer.ts';
-import { noRequests } from '../state/writer.ts';
+import type { StorageWriter, WriterStage } from '../state/storage/writer.ts';
+import { noRequests } from '../state/storage/writer.ts';
 import { expectTurn } from '../turns.ts';
 import { dequeue, isDiskFull, isWriterBusy, partitionWrite } from './queue.ts';
 

@@ -1,12 +1,12 @@
 // The state that a node keeps for the snapshots of all its partitions: transfers, writes in progress and the
 // checkpoint schedule.
 
-import type { Timer } from '../../../ports/clock.ts';
-import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
-import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
-import type { InstallSnapshot } from '../../../raft/types.ts';
-import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
-import type { Partition } from './partition.ts';
+import type { Timer } from '../../../../ports/clock.ts';
+import type { SnapshotReader } from '../../../../ports/snapshot-store.ts';
+import type { NodeId, SnapshotIdentity } from '../../../../ports/transport.ts';
+import type { InstallSnapshot } from '../../../../raft/types.ts';
+import type { NamedSnapshot } from '../../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from '../partition.ts';
 import type { SnapshotReceive } from './snapshots.ts';
 
 /** A snapshot that this node sends as the leader. */
