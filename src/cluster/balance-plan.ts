@@ -138,10 +138,7 @@ function relief(draft: Draft, partition: LedPartition): Move | undefined {
   };
 }
 
-/**
- * A partition should be led by one of its voters with the highest claim. A node with claim 0 gets
- * no leadership.
- */
+/** The voters with the highest claim should lead. A node with claim 0 gets no leadership. */
 export function claimToLead({ state, electionPriority }: PlacedNode): number {
   return state === 'healthy' ? electionPriority : 0;
 }
@@ -184,10 +181,7 @@ function replicaMove(draft: Draft, partition: LedPartition, change: Repair): Mov
   return { ...move, leader: bestLeader(draft, partition, voters) ?? leader };
 }
 
-/**
- * Moves one of `partitions` from the fullest node that has one to the emptiest node that can take
- * it.
- */
+/** Moves one of `partitions` from the fullest possible node to the emptiest possible one. */
 function evenOut(
   draft: Draft,
   kind: MoveKind,

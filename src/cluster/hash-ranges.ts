@@ -51,7 +51,7 @@ export function evenRanges(partitionCount: number): readonly HashRange[] {
   return ranges;
 }
 
-/** What is wrong with `ranges`; undefined when they are ascending and cover every hash exactly once. */
+/** What is wrong with `ranges`; undefined if they ascend and cover every hash exactly once. */
 export function brokenRuleOf(ranges: readonly HashRange[]): string | undefined {
   let endHash = 0;
   for (const range of ranges) {

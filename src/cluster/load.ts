@@ -17,9 +17,7 @@ const bytesPerWrite = 4_096;
 const unitLoadMin = 20;
 /** The factor by which the load must differ from the heat before the heat changes. */
 const heatBand = 1.8;
-/**
- * The units of load below which a partition becomes quiet, and above which it stops being quiet.
- */
+/** A partition becomes quiet below the first load, and stays quiet up to the second. */
 const quietBand = { below: 0.25, above: 0.6 } as const;
 
 /** The moving average after a sample that covers `elections`. */

@@ -35,10 +35,7 @@ export type MapCommand =
   | ({ readonly kind: 'advance' } & Pick<RangeChange, 'version' | 'phase'>)
   | { readonly kind: 'cancel'; readonly version: number }
   | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
-  /**
-   * Sets the defined fields of the policy. With `isDefault`, sets only fields that nobody has
-   * chosen yet.
-   */
+  /** Sets the defined fields of the policy; with `isDefault`, only those not yet chosen. */
   | ({ readonly kind: 'policy'; readonly isDefault: boolean } & Policy)
   | { readonly kind: 'sites'; readonly sites: readonly Site[] };
 

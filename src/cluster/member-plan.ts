@@ -22,13 +22,13 @@ export interface PartitionMembers {
   readonly learners: readonly NodeId[];
   /** A change is under way; `voters` and `learners` are those after it. */
   readonly isJoint: boolean;
-  /** The nodes whose readmission is not complete in the partition; absent or empty if there are none. */
+  /** The nodes whose readmission to the partition is unfinished; may be absent if none. */
   readonly readmitting?: readonly NodeId[];
 }
 
 /** The members with which a plan begins. */
 export interface PresentMembers extends PartitionMembers {
-  /** The learners that were voters before their readmission. They get their votes back when they have caught up. */
+  /** Former voters that a readmission has made learners until they have caught up. */
   readonly returning?: readonly NodeId[];
 }
 
@@ -64,10 +64,7 @@ export interface MemberWishes {
   readonly isCaughtUp: (partitionId: PartitionId, nodeId: NodeId) => boolean;
 }
 
-/**
- * The steps are: add learners, promote the connected ones, promote the others, and remove the last
- * former voter.
- */
+/** Add learners, promote the connected ones, promote the rest, remove the last old voter. */
 const partitionStepsMax = 4;
 
 /**

@@ -7,7 +7,7 @@ import type { LogIndex } from '../raft/types.ts';
 
 export interface MembershipRequest {
   readonly changes: readonly MembershipChange[];
-  /** The changes were planned for the members at this index, and are refused if there are newer ones. */
+  /** The changes were planned for the members at this index, and fail if those are outdated. */
   readonly plannedAtIndex: LogIndex | undefined;
 }
 

@@ -135,10 +135,7 @@ export function partitionIdsOf({ entries }: PartitionMap): PartitionId[] {
   return [0, ...entries.keys()];
 }
 
-/**
- * Whether the partition was removed or merged away. False for a partition that only a later version
- * has.
- */
+/** Whether the partition was removed or merged away. False if only a later version has it. */
 export function isRetired(map: PartitionMap, partitionId: PartitionId): boolean {
   return partitionId > 0 && partitionId < map.nextPartitionId && !map.entries.has(partitionId);
 }
@@ -153,7 +150,7 @@ export function changeAt(map: PartitionMap, version: number): RangeChange | unde
   return map.changes.find((change) => change.version === version);
 }
 
-/** Whether every node that joins gets a replica of the partition. The others are placed by the balancer. */
+/** Whether every joining node gets a replica. Otherwise the balancer places the partition. */
 export function isEverywhere({ entries, policy }: PartitionMap, partitionId: PartitionId): boolean {
   const placement = entries.get(partitionId)?.placement;
   if (placement === undefined) return true;

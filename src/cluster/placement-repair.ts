@@ -59,7 +59,7 @@ function flawOf(node: PlacedNode, { labels }: PlacedPartition): string | undefin
   return node.role === 'voter' ? undefined : `${nodeId} does not vote in partition 0`;
 }
 
-/** Adds or removes one learner. Nodes that vote in partition 0 are learners elsewhere only during a move. */
+/** Adds or removes one learner. Voters of partition 0 are learners elsewhere only in a move. */
 export function learnerRepair({ nodes }: Nodes, partition: PlacedPartition): Repair | undefined {
   for (const node of nodes) {
     const { nodeId } = node;

@@ -135,7 +135,7 @@ function unfitness(node: PlacedNode, partition: PlacedPartition): number {
   return mayVote(node, partition) ? 0 : 1;
 }
 
-/** Breaks ties differently for each partition, so that the same nodes do not always end up together. */
+/** Breaks ties differently per partition, so that the same nodes are not always together. */
 export function scatter(partitionId: PartitionId, position: number): number {
   const mixed = Math.imul(partitionId, 0x9e37_79b1) ^ Math.imul(position + 1, 0x85eb_ca6b);
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2_ae35);

@@ -23,7 +23,7 @@ export interface RosterMember {
   readonly endpoint: Endpoint | undefined;
   /** When the node announced this endpoint; 0 for its first one. */
   readonly movedAt: Timestamp;
-  /** The nonce of its data directory; undefined for a listed first member before its first readmission. */
+  /** The nonce of its data directory; undefined for a listed member never readmitted. */
   readonly nonce: string | undefined;
   readonly phase: MemberPhase;
   /** The version of the roster in which that phase began. */
@@ -33,7 +33,7 @@ export interface RosterMember {
 export interface Roster {
   /** 0 while the roster lists the first members in the form that the first release can read. */
   readonly version: number;
-  /** The highest replica id that a removed node had; 0 if there is none. Nodes that join get higher ones. */
+  /** The highest replica id of a removed node, or 0. Nodes that join get higher ids. */
   readonly removedIdMax: ReplicaId;
   /**
    * Nonces of data directories that the cluster had at version 0, at most `lineageMax`. They tell
@@ -77,10 +77,7 @@ export function isFormerOf(present: ReplicaId, former: ReplicaId): boolean {
   return former < present && (present - former) % memberCountMax === 0;
 }
 
-/**
- * Whether the replica belongs to a removed node. False for a replica that only a later version
- * knows.
- */
+/** Whether the replica belongs to a removed node. False if only a later version knows it. */
 export function isRemoved({ members, removedIdMax }: Roster, replicaId: ReplicaId): boolean {
   const isOwner = ({ firstReplicaId }: RosterMember): boolean =>
     firstReplicaId === replicaId || isFormerOf(replicaId, firstReplicaId);

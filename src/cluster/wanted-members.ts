@@ -5,7 +5,7 @@ import { memberRoles } from '../base/node-limits.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { MemberRole } from './member-plan.ts';
 
-/** A role in the partitions, or `removed`: the node loses its replicas and leaves the cluster for good. */
+/** A role in the partitions, or `removed` for a node that leaves the cluster for good. */
 export type WantedRole = MemberRole | 'removed';
 const wantedRoles: readonly WantedRole[] = [...memberRoles, 'removed'];
 

@@ -354,7 +354,7 @@ export function setLeader(state: RaftState, leader: ReplicaId | undefined): void
   state.config.trace?.({ type: 'leaderChanged', leader, term: state.currentTerm });
 }
 
-/** Candidates for a leadership transfer: the other active voters, those with the most complete logs first. */
+/** The other active voters, as targets of a leadership transfer: most complete logs first. */
 export function successors(state: RaftState): ReplicaId[] {
   const { confState, progress, id: own } = state;
   const progressOf = (id: ReplicaId): Progress => must(progress.get(id), 'voters are members');

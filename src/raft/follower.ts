@@ -62,7 +62,7 @@ export function handleInstallSnapshot(state: RaftState, message: InstallSnapshot
   acknowledge(state, message.from, installed ? state.log.lastIndex : state.log.commitIndex);
 }
 
-/** Acknowledges that the log matches the leader's up to `index`. Sent once those entries are durable. */
+/** Acknowledges that the log matches the leader's up to `index`, once that is durable. */
 export function acknowledge(state: RaftState, to: ReplicaId, index: LogIndex): void {
   send(state, {
     type: 'appendEntriesResponse',

@@ -62,7 +62,7 @@ export function hollowSnapshot({ index, term, confState }: Snapshot): HollowSnap
   return { index, term, confState };
 }
 
-/** The message with payloads of the original size but without their content; that of a snapshot is empty. */
+/** The message with blank payloads of the original size. A snapshot's data stays empty. */
 export function filledMessage(message: HollowMessage): Message {
   switch (message.type) {
     case 'appendEntries':

@@ -7,7 +7,7 @@ import type { LogIndex } from './types.ts';
 export interface Inflights {
   readonly messagesMax: number;
   readonly bytesMax: number;
-  /** Last index of each message in flight, as a ring buffer. Invariant: ascending from `head` on. */
+  /** A ring of the last index of each message in flight. Invariant: ascending from `head`. */
   indexes: LogIndex[];
   /** Payload bytes of the same messages. */
   sizes: number[];

@@ -32,7 +32,7 @@ export interface LogStorage {
   snapshot(): Snapshot | undefined;
 }
 
-/** What an entry counts in addition to its payload, so that limits also bound the number of empty entries. */
+/** Added to each entry's payload size, so that limits also bound the number of empty entries. */
 export const entryOverheadBytes = 16;
 
 export function entryBytes(entry: Entry): number {
@@ -148,7 +148,7 @@ export function matches(log: RaftLog, position: LogPosition): boolean {
   return termAt(log, position.index) === position.term;
 }
 
-/** Whether a log that ends at `other` is at least as up to date as this one (§5.4.1): term first, then index. */
+/** Whether a log that ends at `other` is at least as up to date as this log (§5.4.1). */
 export function isUpToDate(log: RaftLog, other: LogPosition): boolean {
   const term = lastTerm(log);
   return other.term > term || (other.term === term && other.index >= log.lastIndex);
@@ -201,7 +201,7 @@ export function appendToLog(log: RaftLog, entries: readonly Entry[]): void {
   }
 }
 
-/** The index of the first entry that the log lacks or has with another term; undefined when it has all of them. */
+/** The index of the first entry that the log lacks or has with another term, if any. */
 export function findConflict(log: RaftLog, entries: readonly Entry[]): LogIndex | undefined {
   for (const entry of entries) {
     if (termAt(log, entry.index) !== entry.term) return entry.index;

@@ -19,7 +19,7 @@ export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 export interface Progress {
   state: ProgressState;
-  /** The replica is known to have stored the log up to here, inclusive. Invariant: matchIndex < nextIndex. */
+  /** The last index that the replica is known to store. Invariant: matchIndex < nextIndex. */
   matchIndex: LogIndex;
   /** First entry of the next append. */
   nextIndex: LogIndex;

@@ -444,7 +444,7 @@ export function readIndex(raft: Raft, context: number): 'pending' | 'dropped' {
   return isTaken ? 'pending' : 'dropped';
 }
 
-/** The node's timer stood still for a while, so ticks did not measure the time: a lease may be over. */
+/** The node's timer stood still, so ticks did not measure the time and a lease may be over. */
 export function expireLease(raft: Raft): void {
   recordInput(raft, { kind: 'expireLease' });
   endLease(raft.reads);
@@ -497,7 +497,7 @@ export function refuseSnapshot(raft: Raft, message: InstallSnapshot): void {
   });
 }
 
-/** Sends `peer` a snapshot although the log has the entries that it lacks: its node cannot apply them. */
+/** Sends `peer` a snapshot instead of log entries that its node cannot apply. */
 export function offerSnapshot(raft: Raft, peer: ReplicaId): void {
   recordInput(raft, { kind: 'offerSnapshot', peer });
   const progress = raft.progress.get(peer);
@@ -576,10 +576,7 @@ export function trimLog(raft: Raft, throughIndex: LogIndex): void {
   trimTail(raft.log, throughIndex);
 }
 
-/**
- * Frees what an idle core can do without: applied entries, spare room, and the recording, which
- * starts anew.
- */
+/** Frees what an idle core can do without: applied entries, spare room, and its recording. */
 export function shrink(raft: Raft): void {
   const { log, progress, recording } = raft;
   trimTail(log, log.appliedIndex);

@@ -23,9 +23,9 @@ export interface ReadRound {
 export interface ReadIndexState {
   /** Rounds that a quorum has not confirmed yet, oldest first. */
   rounds: ReadRound[];
-  /** Never decreases, not even when the term changes: a response from an earlier term must confirm nothing. */
+  /** Never decreases, even across terms: a response of an earlier term must confirm nothing. */
   lastRound: number;
-  /** The latest round that each member acknowledged in this term. It confirms the earlier rounds too. */
+  /** The latest round that each member acknowledged in this term, and so all earlier ones. */
   readonly ackedRounds: LazyMap<ReplicaId, number>;
   /** Requests in `rounds`. */
   waitingCount: number;
@@ -37,7 +37,7 @@ export interface ReadIndexState {
   leaseFromTick: number | undefined;
   /** Rounds up to this one do not extend the lease: the clock stood still after they were sent. */
   leaseFloorRound: number;
-  /** Lease mode: leadership was offered to another replica in this term, so the lease no longer holds. */
+  /** Lease mode: leadership was offered to another replica in this term, which ends the lease. */
   isLeaseForfeited: boolean;
 }
 
@@ -55,7 +55,7 @@ export function newReadIndexState(): ReadIndexState {
   };
 }
 
-/** Drops all pending reads: only the leader of the term in which they were asked could confirm them. */
+/** Drops all pending reads, which only the leader of their term could confirm. */
 export function resetReads(reads: ReadIndexState): void {
   reads.rounds.length = 0;
   reads.ackedRounds.clear();
@@ -66,7 +66,7 @@ export function resetReads(reads: ReadIndexState): void {
   reads.isLeaseForfeited = false;
 }
 
-/** Ends the lease. Only a round that begins after this call can renew it: late responses to earlier rounds do not. */
+/** Ends the lease. Only a round that begins after this call can renew it. */
 export function endLease(reads: ReadIndexState): void {
   reads.leaseFromTick = undefined;
   reads.leaseFloorRound = reads.lastRound;

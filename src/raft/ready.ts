@@ -21,7 +21,7 @@ export interface SoftState {
   readonly role: Role;
 }
 
-/** A linearizable read may be served once the state machine has applied up to `index`, inclusive. */
+/** A linearizable read may be served once the state machine has applied the entry at `index`. */
 export interface ReadState {
   readonly context: number;
   readonly index: LogIndex;
@@ -33,13 +33,13 @@ export interface StorageAppend {
   readonly hardState: HardState | undefined;
   /** Contiguous. They replace all stored entries from the first one's index on. */
   readonly entries: readonly Entry[];
-  /** Replaces the whole log, which then begins after the snapshot. To be stored before `entries`. */
+  /** Replaces the whole log, which then begins after it. Store it before `entries`. */
   readonly snapshot: Snapshot | undefined;
   /** Whether the request must survive a power loss before the responses are sent. */
   readonly mustSync: boolean;
   /** See `Ready.mustKeepCommit`. */
   readonly mustKeepCommit: boolean;
-  /** To be sent in this order once the request is durable. Those for this replica are passed to `step`. */
+  /** Sent in this order once the request is durable. Those for this replica go to `step`. */
   readonly responses: readonly Message[];
 }
 
@@ -61,7 +61,7 @@ export interface Ready {
   readonly snapshot: Snapshot | undefined;
   /** Entries to apply. */
   readonly committedEntries: readonly Entry[];
-  /** To be sent: at once in asynchronous mode, after `entries` and `hardState` are durable in synchronous mode. */
+  /** Sent at once in asynchronous mode, else once `entries` and `hardState` are durable. */
   readonly messages: readonly PeerMessage[];
   readonly readStates: readonly ReadState[];
   /**

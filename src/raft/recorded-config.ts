@@ -6,7 +6,7 @@ import { type Recording, recordDrawn, recordEntries, recordSnapshot } from './re
 import type { RaftConfig } from './state.ts';
 import type { Entry, LogIndex, Snapshot } from './types.ts';
 
-/** The same options, except that the random numbers and the store's answers are recorded after the current input. */
+/** The same options, but random numbers and the store's answers are recorded. */
 export function recordedConfig(recording: Recording, config: RaftConfig): RaftConfig {
   const sources = new RecordedSources(recording, config);
   return { ...config, random: sources, storage: sources };

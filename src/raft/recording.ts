@@ -86,7 +86,7 @@ export interface Recording {
   words: Int32Array;
   /** Where the next word goes. */
   at: number;
-  /** From here on an input must call `makeRoom` first. Invariant: at least `inputWordsMax` words follow. */
+  /** From here on, inputs call `makeRoom` first. Invariant: `inputWordsMax` words follow. */
   checkAt: number;
   /** The term of the messages being written. */
   term: Term;
@@ -115,7 +115,7 @@ const firstWords = 16;
 const growthFactor = 8;
 /** Longer cycles are not compared with the previous one. */
 const cycleWordsMax = 64;
-/** Repetitions in one segment, in words. Without a limit, a replay of a long idle time would not end. */
+/** Bounds the repeated words of a segment, or a replay of a long idle time would not end. */
 const repeatedWordsMax = 1_000_000;
 const bytesPerWord = 4;
 /** Approximate size of an object, and of each run of entries in it. */
@@ -182,7 +182,7 @@ export function recordInput(raft: Raft, input: CoreInput): void {
   putObject(recording, input);
 }
 
-/** A tick ends a cycle. If the cycle equals the previous one, that one's count increases instead. */
+/** A tick ends a cycle. A cycle that equals the previous one only raises that one's count. */
 export function recordTick(raft: Raft): void {
   const { recording } = raft;
   if (recording === undefined) return;
@@ -554,7 +554,7 @@ function bytesOfObject(object: RecordedObject): number {
   return objectBytes + (isAppend ? runBytes * object.message.entries.length : 0);
 }
 
-/** Grows the array several times over, but not far beyond the end of the segment, which most segments reach. */
+/** Multiplies the array's size, but not far beyond the end that most segments reach. */
 function grow(recording: Recording): void {
   const { words, endAt } = recording;
   const full = endAt + inputWordsMax;

@@ -15,7 +15,7 @@ import { emptyConfState, emptyHardState } from './types.ts';
 export interface ReplayedStep {
   /** Counts all inputs, repetitions included, from 1. */
   readonly number: number;
-  /** Position of its cycle in the recording, and which repetition of the cycle this is. Both count from 0. */
+  /** The position of its cycle in the recording, and the cycle's repetition; both from 0. */
   readonly cycle: number;
   readonly round: number;
   readonly input: CoreInput;

@@ -264,7 +264,7 @@ export function handleUnreachable(state: RaftState, peer: ReplicaId): void {
   else if (progress.state === 'snapshot') abandonSnapshot(progress);
 }
 
-/** Sending a snapshot to `peer` ended. Even after a success, probing waits for the peer's own response. */
+/** Sending a snapshot to `peer` ended. Even after a success, probing awaits its response. */
 export function handleSnapshotReport(state: RaftState, peer: ReplicaId, succeeded: boolean): void {
   const progress = state.progress.get(peer);
   if (progress === undefined || state.role !== Role.leader) return;
@@ -277,14 +277,14 @@ export function handleSnapshotReport(state: RaftState, peer: ReplicaId, succeede
   }
 }
 
-/** Part of a snapshot was sent: its timeout starts again, so that a large snapshot does not expire. */
+/** Part of a snapshot was sent: its timeout restarts, so a large snapshot does not expire. */
 export function handleSnapshotProgress(state: RaftState, peer: ReplicaId): void {
   const progress = state.progress.get(peer);
   if (progress === undefined || state.role !== Role.leader) return;
   if (progress.state === 'snapshot') progress.snapshotTicks = 0;
 }
 
-/** Gives up snapshots that made no progress for `snapshotTicks`: their report or their response was lost. */
+/** Gives up snapshots without progress for `snapshotTicks`, whose report or response was lost. */
 export function expireSnapshots(state: RaftState): void {
   for (const progress of state.progress.values()) {
     if (progress.state !== 'snapshot') continue;
@@ -293,7 +293,7 @@ export function expireSnapshots(state: RaftState): void {
   }
 }
 
-/** Entries that the store had to load are in memory now: applying and sending continue with them. */
+/** The store has loaded the awaited entries: applying and sending continue with them. */
 export function handleStorageReady(state: RaftState): void {
   noteStoreReady(state.log);
   if (state.role === Role.leader) sendMissingEntries(state);

@@ -87,7 +87,7 @@ export interface RaftConfig {
    */
   readonly priority: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
-  /** Approximate size of the recording of the last inputs (`recording.ts`). Absent: nothing is recorded. */
+  /** Approximate size of the recording of inputs (`recording.ts`). Absent: no recording. */
   readonly recordingBytesMax?: number;
 }
 
@@ -108,7 +108,7 @@ export interface RaftState {
   role: Role;
   leader: ReplicaId | undefined;
   confState: ConfState;
-  /** Index of the entry or snapshot that `confState` comes from. It includes all changes up to there. */
+  /** Index of the entry or snapshot of `confState`, which includes all earlier changes. */
   confIndex: LogIndex;
   /** Includes this replica. Invariant: its keys are the members of `confState`, ascending. */
   progress: Map<ReplicaId, Progress>;
@@ -127,7 +127,7 @@ export interface RaftState {
   voteEmbargoTicks: number;
 
   // Leader only.
-  /** The target of the current leadership transfer, during which proposals are refused (thesis 3.10). */
+  /** The target of a leadership transfer, during which proposals are refused (thesis 3.10). */
   transferee: ReplicaId | undefined;
   /** Ticks since the transfer began. */
   transferElapsed: number;
@@ -196,7 +196,7 @@ export function newRaftState(config: RaftConfig): RaftState {
   return state;
 }
 
-/** Makes `confState` the configuration. New members get a new progress; that of removed members is dropped. */
+/** Makes `confState` the configuration, and adds and drops the progress of members to match. */
 export function adoptMembers(state: RaftState, confState: ConfState): void {
   const progress = new Map<ReplicaId, Progress>();
   for (const id of membersOf(confState)) {

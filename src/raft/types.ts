@@ -4,7 +4,7 @@
 import { assert } from '../base/assert.ts';
 import { plainConstructor, type Unfinished } from '../base/plain-object.ts';
 
-/** Position in the log; the first entry has index 1, and 0 means "before the log". A safe integer. */
+/** Position in the log, a safe integer. The first entry has index 1; 0 is before the log. */
 export type LogIndex = number;
 /** Election term; 0 before the first election. A safe integer. */
 export type Term = number;
@@ -90,7 +90,7 @@ export function proposedEntry(kind: EntryKind, bytes: Uint8Array = noBytes): Pro
   return { kind, bytes, start: 0, end: bytes.byteLength };
 }
 
-/** What must be durable before a replica responds (Figure 2, "persistent state"), and the commit index. */
+/** The persistent state of Figure 2, durable before a replica responds, and the commit index. */
 export interface HardState {
   readonly term: Term;
   /** The candidate that got this replica's vote in `term`. */
@@ -121,7 +121,7 @@ export const emptyConfState: ConfState = {
   autoLeave: false,
 };
 
-/** Consecutive entries of one term, from `firstIndex` to the beginning of the next run or the end of the log. */
+/** Consecutive entries of one term, from `firstIndex` to the next run or the end of the log. */
 export interface TermRun {
   readonly firstIndex: LogIndex;
   readonly term: Term;
@@ -166,7 +166,7 @@ export interface AppendEntriesResponse extends Envelope {
   readonly hintTerm: Term;
 }
 
-/** §5.2, §5.4.1. `preVote` asks whether a vote would be granted, without changing any term (thesis 9.6). */
+/** §5.2, §5.4.1. `preVote` asks whether a vote would be granted, and changes no term (9.6). */
 export interface RequestVote extends Envelope {
   readonly type: 'requestVote';
   readonly preVote: boolean;
@@ -220,7 +220,7 @@ export interface TransferLeadership extends Envelope {
   readonly transferee: ReplicaId;
 }
 
-/** A follower asks the leader for a read index (thesis 6.4). `context` is unique per requesting replica. */
+/** A follower asks the leader for a read index (thesis 6.4). `context` is unique per sender. */
 export interface ReadIndex extends Envelope {
   readonly type: 'readIndex';
   readonly context: number;

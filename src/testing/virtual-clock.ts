@@ -21,9 +21,9 @@ export interface VirtualClock extends Clock {
   advance(durationMs: number): void;
   /** As `advance`, but lets promises settle after every callback: for code that waits. */
   run(durationMs: number): Promise<void>;
-  /** Runs what is due now until deferred callbacks and promises have come to rest. Time stands still. */
+  /** Runs what is due now, with its deferred callbacks and promises. Time stands still. */
   settle(): Promise<void>;
-  /** Moves time on without running anything, as a blocked process does: timers fire late afterwards. */
+  /** Moves time on without running anything, as in a blocked process: timers then fire late. */
   stall(durationMs: number): void;
   /** Moves the wall clock alone by `byMs`, which may be negative. */
   jumpWall(byMs: number): void;
@@ -57,10 +57,7 @@ export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
   let timerCount = 0;
   let timersSet = 0;
   let deferred: (() => void)[] = [];
-  /**
-   * The deferred callbacks of the present turn, in reverse order. Callbacks that they defer run in
-   * the next turn.
-   */
+  /** This turn's deferred callbacks, in reverse order. What they defer runs in the next turn. */
   let turn: (() => void)[] = [];
   const heap: ScheduledTimer[] = [];
 
@@ -169,9 +166,7 @@ function endOf(nowMs: number, durationMs: number): number {
   return nowMs + durationMs;
 }
 
-/**
- * Steps between two turns of the real event loop, which must still handle signals and other work.
- */
+/** Steps between two turns of the real event loop, which must still handle signals and I/O. */
 const stepsPerTurn = 256;
 let stepCount = 0;
 

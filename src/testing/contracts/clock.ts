@@ -9,7 +9,7 @@ import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
 /** A clock to try out. */
 export interface ClockSubject {
   readonly clock: Clock;
-  /** Lets time pass until `isDone()`. May give up with an error after a minute of the clock's time. */
+  /** Lets time pass until `isDone()`. May throw after a minute of the clock's time. */
   readonly until: (isDone: () => boolean) => Promise<void>;
   /**
    * Creates input, such as bytes on a socket, that is already waiting when this returns. `taken` is
@@ -21,7 +21,7 @@ export interface ClockSubject {
 }
 
 export interface ClockContractOptions {
-  /** Whether time stands still while code runs, so that two timers can be due at one instant (default false). */
+  /** Whether time stands still while code runs, so timers can coincide (default false). */
   readonly standsStill?: boolean;
 }
 
@@ -289,10 +289,7 @@ async function passed({ clock, until }: Waiting, durationMs: number): Promise<vo
   await until(() => isOver);
 }
 
-/**
- * Cancels a timer from a callback. On a slow machine the timer may fire before the callback, but
- * never after it.
- */
+/** Cancels a timer from a callback. The timer may fire before that, but never after. */
 async function cancelledFrom(
   waiting: Waiting,
   arrange: (cancel: () => void) => unknown,

@@ -22,9 +22,7 @@ export interface DiscoverySubject {
   readonly expected: readonly DiscoveredNode[];
   /** Changes, in order (default: it never changes). */
   readonly steps?: readonly DiscoveryStep[];
-  /**
-   * The context for `open` (default: node `contract` at 127.0.0.1:7999, with the system's clock).
-   */
+  /** The context for `open` (default: node `contract` at 127.0.0.1:7999, system clock). */
   readonly context?: DiscoveryContext;
   /** Frees what the factory made. Runs after `discovery.close()`. */
   dispose?(): Promise<void>;

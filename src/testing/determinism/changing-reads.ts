@@ -54,7 +54,7 @@ async function tried<Subject>(read: Read<Subject>, subject: Subject): Promise<vo
   }
 }
 
-/** Puts a proxy in the place of every array and plain object, which adds the path of each write to `paths`. */
+/** Wraps every array and plain object in a proxy that adds the path of each write to `paths`. */
 function watched(state: object, paths: string[]): object {
   const seen = new Map<object, object>();
   const waiting: [object, string][] = [];

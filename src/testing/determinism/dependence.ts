@@ -31,10 +31,7 @@ interface Twin {
 /** Further pairs are tried only if a source was read, until one of these bounds is reached. */
 const pairsMax = 16;
 const entriesMax = 10_000;
-/**
- * How often the states of a pair are compared before the end, since a later entry may overwrite a
- * difference.
- */
+/** Comparisons of a pair before the end, since a later entry may overwrite a difference. */
 const looksMax = 64;
 
 const remedies = {

@@ -26,7 +26,7 @@ export function specimenOf(machine: () => StateMachine): Specimen {
   };
 }
 
-/** Where two values of `state` differ, such as `at $.items[0]: 1 and 3`; undefined if they are equal. */
+/** Where two states differ, such as `at $.items[0]: 1 and 3`; undefined if they are equal. */
 export async function differenceOf(
   specimen: Specimen,
   states: readonly [unknown, unknown],

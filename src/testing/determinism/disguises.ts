@@ -7,10 +7,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import process from 'node:process';
 import { type Random, seededRandom } from '../../base/random.ts';
 
-/** `low` and `high` give the extreme values, which decide every comparison with a threshold. A number is a seed. */
+/** `low` and `high` give extreme values, which cross every threshold. A number is a seed. */
 export type Bias = 'low' | 'high' | number;
 
-/** A function that gives each replica another value, and the place at which a machine first called it. */
+/** A function that gives each replica another value, and where a machine first called it. */
 export interface Source {
   readonly name: string;
   readonly kind: 'clock' | 'randomness';
@@ -54,9 +54,7 @@ export function newDisguise(bias: Bias): Disguise {
   return { bias, random, sources: new Map(), readCount: 0, nowMs: Math.floor(share * centuryMs) };
 }
 
-/**
- * Replaces the global functions until `work` has ended. `disguised` has an effect only meanwhile.
- */
+/** Replaces the global functions, which `disguised` needs, until `work` has ended. */
 export async function withDisguises<Value>(work: () => Promise<Value>): Promise<Value> {
   if (replaced.userCount++ === 0) replaceSources();
   try {

@@ -6,10 +6,7 @@
 import { inspect } from 'node:util';
 import { KommanderError } from '../../base/errors.ts';
 
-/**
- * A sequential specification. States, inputs and outputs are plain data, which these functions must
- * not change.
- */
+/** A sequential specification. Its functions must not change the plain data that they get. */
 export interface SequentialModel<State, Input, Output> {
   init(): State;
   /**
@@ -29,7 +26,7 @@ export interface SequentialModel<State, Input, Output> {
    * faster with one.
    */
   hash?(state: State): string;
-  /** Operations with different keys are independent and are checked apart (default: all belong together). */
+  /** Operations with different keys are checked separately (default: all belong together). */
   keyOf?(input: Input): string;
   /** For pictures and messages (default: `inspect` of input and output). */
   describe?(input: Input, output: Output | undefined): string;
@@ -89,7 +86,7 @@ export interface HistoryOperation<Input, Output> {
   readonly returnedAt: number | undefined;
 }
 
-/** The operations of one key, in the order of the history. `key` is undefined when the model has no keys. */
+/** The operations of one key in the order of the history. Without keys, `key` is undefined. */
 export interface KeyHistory<Input, Output> {
   readonly key: string | undefined;
   readonly operations: readonly HistoryOperation<Input, Output>[];
@@ -193,10 +190,7 @@ function positionsByClient(
   return byClient;
 }
 
-/**
- * Orders two operations of one client. After an operation of unknown outcome, the client may go on
- * at once.
- */
+/** Orders two operations of one client, which may go on at once after an unknown outcome. */
 export function compareTimes(
   a: HistoryOperation<unknown, unknown>,
   b: HistoryOperation<unknown, unknown>,

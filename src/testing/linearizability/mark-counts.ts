@@ -77,9 +77,7 @@ export function isHopelessFrom(counts: MarkCounts<unknown>, present: number): bo
   return counts.neededCount.some((_, mark) => mark !== present && isLost(counts, mark));
 }
 
-/**
- * Like `isHopelessFrom`, just after `operation` has changed the mark from `before` to `present`.
- */
+/** Like `isHopelessFrom`, after `operation` has changed the mark from `before` to `present`. */
 export function isHopelessAfter(
   counts: MarkCounts<unknown>,
   operation: number,

@@ -70,10 +70,7 @@ export function tryRemember(memo: Memo, configuration: Configuration): boolean {
   return true;
 }
 
-/**
- * Whether the record at `at` has the same state and required operations, and a subset of the
- * optional ones.
- */
+/** Whether the record at `at` equals `configuration`, except for fewer optional operations. */
 function covers(records: Int32Array, at: number, configuration: Configuration): boolean {
   const { state, required, firstWord, lastWord, optional } = configuration;
   if (records[at + 2] !== state || records[at + 3] !== firstWord) return false;

@@ -85,7 +85,7 @@ export function casRegisterModel(): SequentialModel<
   };
 }
 
-/** Keys with `get`, `put`, `delete` and `compareAndSet`; none is there at first. Every key is checked apart. */
+/** Keys with `get`, `put`, `delete` and `compareAndSet`; all absent at first, and independent. */
 export function keyValueModel(): SequentialModel<
   RegisterValue | undefined,
   KeyValueInput,

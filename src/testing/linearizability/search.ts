@@ -51,11 +51,11 @@ export interface Search<State, Input, Output> {
   /** By depth, from before the operation was placed: the state, and `lastWord`. */
   readonly stackStates: Int32Array;
   readonly stackLastWords: Int32Array;
-  /** The kind of operations that is tried now; undefined when it is decided that no order goes on from here. */
+  /** The kind of operations that is being tried; undefined if no order goes on from here. */
   kind: Kind | undefined;
   /** The operation to try next, or the sentinel of the list. */
   cursor: number;
-  /** Everything that returns before the return of this rank could be placed: the cutoff is at least so far. */
+  /** A cutoff up to which the history is known to be linearizable. */
   legalCutoff: number;
   /** The most required operations that were placed at once. */
   placedCountMax: number;
@@ -128,7 +128,7 @@ export function placedOrder<State, Input, Output>({
   return Array.from(stack.subarray(0, depth), operationAt);
 }
 
-/** Places the first operation from the cursor on that fits and leads somewhere new; false when there is none. */
+/** Places the next operation from the cursor on that fits and leads somewhere new, if any. */
 function tryPlaceNext<State, Input, Output>(search: Search<State, Input, Output>): boolean {
   const { events } = search;
   const { next, position } = events;
@@ -183,7 +183,7 @@ function stateAfter<State, Input, Output>(
   return stepped === undefined ? -1 : numberOfState(states, stepped.state);
 }
 
-/** Whether `operation`, just placed in the state `before`, has made it impossible to place another one. */
+/** Whether placing `operation` in the state `before` has ruled out another operation. */
 function isHopeless<State, Input, Output>(
   search: Search<State, Input, Output>,
   operation: number,
@@ -302,7 +302,7 @@ function pop(search: Search<unknown, unknown, unknown>): number {
   return operation;
 }
 
-/** Adds an operation to the set of those that are placed, or takes it out. The events are up to date already. */
+/** Toggles an operation in the set of placed ones. The events must be up to date already. */
 function flip({ now, events, task }: Search<unknown, unknown, unknown>, operation: number): void {
   if (operation >= task.requiredCount) {
     const bit = operation - task.requiredCount;

@@ -51,7 +51,7 @@ export function taskOf<State, Input, Output>(
   };
 }
 
-/** The operations of known outcome, in the order of their returns, those of one time in the order of their calls. */
+/** The operations of known outcome, ordered by their returns and then by their calls. */
 export function operationsByReturn<Input, Output>(
   history: readonly HistoryOperation<Input, Output>[],
 ): readonly HistoryOperation<Input, Output>[] {

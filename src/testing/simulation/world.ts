@@ -204,21 +204,16 @@ export interface World {
   machineTroubles: MachineTrouble[];
   /** Partition and node, for each node that was missing in a configuration of the partition. */
   readonly formerMembers: Set<string>;
-  /** Partition and node, for each replica that has given the digest of a state which a model had altered. */
+  /** Partition and node of each replica that has given the digest of a model's altered state. */
   readonly alteredDigests: Set<string>;
-  /**
-   * Called after a change of the members: these nodes lose power and restart, cut off from the
-   * others.
-   */
+  /** Called after a change of the members: these nodes lose power and restart, cut off. */
   readonly disturb: (nodeIds: readonly NodeId[]) => void;
   readonly rush: (rush: Rush) => void;
   /** Called when a node comes to a moment at which much can go wrong. */
   readonly momentListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
   readonly touched: Set<Life>;
-  /**
-   * The logical time of the history. Every call, answer and applied entry takes the next number.
-   */
+  /** The logical time of the history: each call, answer and applied entry takes a number. */
   nextMoment: number;
   /** Clients begin no operation before this time. */
   lullUntilMs: number;

@@ -56,7 +56,7 @@ export interface Bench {
   readonly specimen: Specimen;
   /** A trial with a machine in its first state. */
   trial(): Trial;
-  /** The commands of this seed as committed entries: fresh objects and fresh buffers at each call. */
+  /** The commands of this seed as committed entries, in fresh objects and buffers. */
   entries(placing?: Placing): CommittedEntry[];
   /** Other valid commands, at later places of the log. */
   otherEntries(): CommittedEntry[];

@@ -35,7 +35,7 @@ export interface StateMachineContractOptions {
   readonly seeds?: readonly number[];
   /** Commands per seed (default 200). */
   readonly commandsPerSeed?: number;
-  /** Whether the machine has `snapshot` and `restore` (default true). Without them the subject needs `state`. */
+  /** Whether the machine has snapshots (default true). If not, the subject needs `state`. */
   readonly snapshots?: boolean;
   /**
    * Whether the machine has `snapshotRange` and `restoreRange` (default false). Its commands must leave keys all over the
@@ -252,7 +252,7 @@ function defineNoSnapshots(rule: Rule): void {
   });
 }
 
-/** Rules for machines that have `accepts` or `query`: callers over the network may send anything. */
+/** Rules for machines with `accepts` or `query`, to which remote callers may send anything. */
 function defineClients(rule: Rule): void {
   rule('what the machine accepts of a client, apply takes', async (bench) => {
     const trial = bench.trial();

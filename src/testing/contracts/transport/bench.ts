@@ -48,10 +48,7 @@ export interface BenchNode {
   ask(endpoint: Endpoint, request: Uint8Array): Promise<NodeAnswer>;
   /** Changes its identity, as a node does that joins a cluster. */
   join(clusterId: string): void;
-  /**
-   * Resolves when `condition` holds. The condition is checked whenever the transport reports
-   * something.
-   */
+  /** Resolves when `condition` holds, checked whenever the transport reports something. */
   until(condition: () => boolean): Promise<void>;
 }
 
@@ -76,10 +73,7 @@ export interface TransportBench {
   connected(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
   /** Lets waiting callbacks run. */
   turn(): Promise<void>;
-  /**
-   * Resolves when all lanes to `peer` drop frames. Lanes can learn of a lost connection one after
-   * the other.
-   */
+  /** Resolves when all lanes to `peer` drop frames; each learns of a loss by itself. */
   untilDropped(node: BenchNode, peer: NodeId): Promise<void>;
   close(): Promise<void>;
 }

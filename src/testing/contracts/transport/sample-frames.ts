@@ -14,7 +14,7 @@ import {
   type Term,
 } from '../../../raft/types.ts';
 
-/** Contiguous entries of one term, laid out as one run. The payload of entry i is `bytes` times the byte i. */
+/** One run of contiguous entries of one term. Entry i has `bytes` bytes of the value i. */
 export function sampleEntries(options: {
   readonly firstIndex: LogIndex;
   readonly term: Term;
@@ -193,10 +193,7 @@ export const sampleItems: readonly FrameItem[] = [
   ...Object.values(sampleOtherItems),
 ];
 
-/**
- * A frame in a form for deep equality, which compares the content of payloads and not their place
- * in memory.
- */
+/** A frame in a form for deep equality, which ignores where payloads lie in memory. */
 export function plainFrame(frame: Frame): unknown {
   return { timestamp: frame.timestamp, items: frame.items.map((item) => plainValue(item)) };
 }

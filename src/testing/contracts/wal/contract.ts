@@ -616,9 +616,7 @@ async function checkRestart(store: Store): Promise<void> {
   await checkAll(store);
 }
 
-/**
- * Compares every entry with the model, and also the result of `open` if nothing was written since.
- */
+/** Compares all entries with the model, and the result of `open` if nothing was written since. */
 async function checkAll(store: Store): Promise<void> {
   const { model } = store;
   for (const [partitionId, partition] of model.partitions) {

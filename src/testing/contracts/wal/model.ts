@@ -161,7 +161,7 @@ export function laidOut(
 const partitionIds: readonly PartitionId[] = [0, 1, 0x100, 0x7fff_ffff];
 const metaNames = ['', 'genesis', 'incarnation', 'zeit/µs'];
 
-/** A batch that keeps the port's rules on top of `model`. Most payloads have up to `payloadBytesMax` bytes. */
+/** A valid batch on top of `model`. Most payloads have up to `payloadBytesMax` bytes. */
 export function randomBatch(random: Random, model: WalModel, payloadBytesMax = 24): WalBatch {
   const ahead = copyModel(model);
   const writes: PartitionWrite[] = [];
@@ -227,7 +227,7 @@ function randomBase(random: Random, partition: ModelPartition): LogBase {
   return { index, term, confState, data };
 }
 
-/** Mostly appended, often over the last few stored entries, at times over everything behind the base. */
+/** The entries mostly extend the log, often replace its end, and at times all after the base. */
 function randomEntries(
   random: Random,
   partition: ModelPartition,

@@ -10,7 +10,7 @@ import { oneOf, streamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
 import { callNode, type Life, openLives, type World } from '../world.ts';
 
-/** Whether the machines of this process give digests, and the run has not switched comparisons off. */
+/** Whether the machines of this process give digests, and comparisons are switched on. */
 export function isCompared({ settings }: World, { machines }: Life): boolean {
   if (settings.nodeSettings.compareReplicas === false) return false;
   return [...machines.values()].some(({ machine }) => machine.stateDigest !== undefined);
@@ -57,7 +57,7 @@ export function checkComparisonEvent(world: World, life: Life, event: ObservedEv
   );
 }
 
-/** Rejects unless these members are found equal. Members that were lost for good cannot be compared. */
+/** Rejects unless these members are found equal. Lost members cannot be compared. */
 export async function expectEqual(
   node: KommanderNode,
   partitionId: PartitionId,

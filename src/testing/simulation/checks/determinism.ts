@@ -13,17 +13,12 @@ import { type AppliedOrder, entriesOf, resultRule } from '../records/applied-ord
 import { ViolationError } from '../records/violation.ts';
 import type { World } from '../world.ts';
 
-/**
- * Each tried read costs a snapshot, so a partition with more reads has an even selection of them
- * tried.
- */
+/** Each tried read costs a snapshot, so of more reads only an even selection is tried. */
 const readsMax = 1_000;
 /** Real time after which a state machine that waits for real input is given up. */
 const patienceMs = 1_000;
 
-/**
- * @returns the violation of the run with its cause added, or a violation that the run has missed
- */
+/** @returns the run's violation with its cause added, or a violation that the run has missed */
 export async function withCause(
   world: World,
   reads: readonly SeenRead[],

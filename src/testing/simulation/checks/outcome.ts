@@ -145,9 +145,7 @@ export async function checkEqualStates(world: World): Promise<void> {
   }
 }
 
-/**
- * Checks that a replica's state machine was really given every entry, whatever the replica reports.
- */
+/** Checks that a state machine was really given every entry, whatever its replica reports. */
 function checkPlace(
   life: Life,
   place: AppliedPlace | undefined,
@@ -207,9 +205,7 @@ async function stateText(machine: StateMachine | undefined): Promise<string | un
   return Buffer.from(await bytesOfSnapshot(source)).toString('latin1');
 }
 
-/**
- * Checks on one replica that replaying its recorded inputs leads a fresh core to the same state.
- */
+/** Checks that the recorded inputs of one replica lead a fresh core to the same state. */
 export function checkRecording(world: World): void {
   const lives = openLives(world);
   const life = lives[world.settings.seed % Math.max(1, lives.length)];

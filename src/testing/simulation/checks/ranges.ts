@@ -70,9 +70,7 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
   }
 }
 
-/**
- * Checks an applied entry, which the replica's own state counts as write number `count` of `hash`.
- */
+/** Checks an applied entry, which the replica's state counts as write `count` of `hash`. */
 export function checkCounted(
   world: World,
   life: Life,
@@ -97,10 +95,7 @@ export function checkCounted(
   );
 }
 
-/**
- * Called when the first replica applies the entry. No later entry is applied yet, so the newest map
- * decides.
- */
+/** Called when the first replica applies the entry, so the newest map is the one in force. */
 function checkOwner(
   world: World,
   { host }: Life,

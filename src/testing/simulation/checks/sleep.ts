@@ -23,10 +23,7 @@ export function checkSleep({ coverage }: World, life: Life, { id, quiet }: Parti
   );
 }
 
-/**
- * Whether a member of a healed partition has yet to fall asleep. Only runs with lulls wait for
- * sleep.
- */
+/** Whether a healed replica has yet to fall asleep. Only runs with lulls wait for sleep. */
 export function isSleepless({ settings }: World, { host }: Life, partitionId: number): boolean {
   if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
   return host?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;

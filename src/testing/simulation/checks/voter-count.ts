@@ -12,7 +12,7 @@ import { fleetOf, type World } from '../world.ts';
 /** Election timeouts for which a call that has ended may still have an effect. */
 const aftermathElections = 20;
 
-/** Remembers what may justify the loss of a vote. Called regularly, and before every change of members. */
+/** Notes what may justify the loss of a vote. Called regularly and before changes of members. */
 export function noteWishes(world: World): void {
   const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
   for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
@@ -51,10 +51,7 @@ export function checkVoterCount(
   );
 }
 
-/**
- * The nodes that vote, and those that a readmission has made learners until they get their vote
- * back.
- */
+/** The nodes that vote, and those that are learners only during their readmission. */
 function votingNodes(world: World, { voters, learners }: ConfState): Set<NodeId> {
   const readmitted = learners.filter((id) => learners.some((other) => isFormerOf(id, other)));
   return new Set([...voters, ...readmitted].map((id) => world.safety.nodeIdOf(id) ?? `${id}`));

@@ -65,9 +65,7 @@ async function pairsIn(data: SnapshotData): Promise<[string, string][]> {
 }
 
 export interface KeyValueWorkloadOptions {
-  /**
-   * The keys of one partition have its id as their prefix. A batch uses the keys of one partition.
-   */
+  /** The keys of a partition have its id as their prefix. A batch stays in one partition. */
   readonly partitions: number;
   /** Keys of one partition. */
   readonly keys: number;
@@ -80,9 +78,7 @@ export interface KeyValueWorkloadOptions {
 type KeyValueOperation = SimulatedOperation<KeyValueInput, KeyValueOutput, KeyValueMachine>;
 type KeyValueWrite = Extract<KeyValueOperation, { kind: 'write' }>;
 
-/**
- * Draws the operations of the clients. It numbers the writes, so every run needs a new workload.
- */
+/** Draws the operations of the clients. Each run needs a new workload, which numbers writes. */
 export function keyValueWorkload(
   options: KeyValueWorkloadOptions,
 ): SimulatedWorkload<KeyValueInput, KeyValueOutput, KeyValueMachine> {

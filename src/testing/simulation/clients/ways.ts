@@ -28,10 +28,7 @@ export interface Way {
   /** For a key, this is the partition that owned it when the way was drawn. */
   readonly partitionId: PartitionId;
   readonly key: string;
-  /**
-   * Operations on one object form one history. An object is a partition, or a hash wherever it
-   * moves.
-   */
+  /** Operations on one object form one history: a partition, or a hash wherever it moves. */
   readonly object: string;
   /** How long the reader of a route takes. The range may change meanwhile. */
   readonly readerMs?: number;

@@ -46,7 +46,7 @@ import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './
 import { isExpendable, tryRot, tryRotInTransfer } from './rot.ts';
 import { trials } from './trials/trials.ts';
 
-/** Nodes lose power and restart while separated from the others, without the data that they lost. */
+/** Nodes lose power and their unsynced data, and restart while cut off from the others. */
 export function powerLossBehindSplit(
   world: World,
   random: Random,
@@ -331,7 +331,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   lostWord: (world, random) => lostWord(world, random, oneOf(random, partitionIds(world))),
 };
 
-/** The state of the coverage that a crash in each phase of a write, or in each work of a machine, counts. */
+/** The coverage state that counts a crash in each phase of a write or a machine's work. */
 const crashStates = {
   beforeWrite: 'crashBeforeWrite',
   beforeSync: 'crashBeforeSync',

@@ -138,9 +138,7 @@ function moveSeat(world: World, random: Random, seat: Seat): void {
   world.log.note('moved', { nodeId: seat.nodeId }, { endpoint: seat.endpoint });
 }
 
-/**
- * The members that may get a new order. Sometimes they include members with an unfinished order.
- */
+/** The members that may get a new order, sometimes even if their last one is unfinished. */
 function candidates(world: World, random: Random): NodeId[] {
   const mayContest = random.below(3) === 0;
   return [...fleetOf(world).wishes]

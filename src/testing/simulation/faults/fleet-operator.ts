@@ -20,10 +20,7 @@ import {
   type World,
 } from '../world.ts';
 
-/**
- * After so many election timeouts without faults and calls, no proposal of an earlier call is still
- * on its way.
- */
+/** After so many election timeouts without faults and calls, no proposal is still in flight. */
 const quietElections = 5;
 
 const successes = {

@@ -57,9 +57,7 @@ export function restoreWhenKnown(
   beginLater(world, seat, pauseMs);
 }
 
-/**
- * Whether every other node would remember this node's present start, even after a power failure.
- */
+/** Whether all other nodes would remember this node's present start after a power failure. */
 function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
   const startId = life?.host?.node.startId;
   if (startId === undefined) return false;

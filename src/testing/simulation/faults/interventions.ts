@@ -84,7 +84,7 @@ export function setAllLinks(world: World, nodeId: NodeId, state: LinkState): voi
   setLinks(world, pairsBetween(world, [nodeId]), state);
 }
 
-/** Calls `tryAct` every 10 ms until it returns true, at most `looksLeft` times and only until the faults end. */
+/** Calls `tryAct` every 10 ms until it returns true, `looksLeft` is used up or the faults end. */
 export function poll(world: World, tryAct: (isLast: boolean) => boolean, looksLeft = 200): void {
   if (world.isOver || looksLeft === 0 || tryAct(looksLeft === 1)) return;
   world.time.setTimer(10, () => poll(world, tryAct, looksLeft - 1));

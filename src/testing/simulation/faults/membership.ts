@@ -20,9 +20,7 @@ import {
   type World,
 } from '../world.ts';
 
-/**
- * The fewest voters that are asked for, since a single voter loses its quorum with the first crash.
- */
+/** The fewest voters that are asked for: a single voter loses its quorum with one crash. */
 export const votersMin = 2;
 
 /**
@@ -85,10 +83,7 @@ export function changeVoters(
   callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
 
-/**
- * All nodes except a bare majority of the new voters. They are often a majority of the former
- * voters.
- */
+/** All nodes but a bare majority of the new voters; often a majority of the former voters. */
 function formerSide(
   nodeIds: readonly NodeId[],
   former: readonly NodeId[],
@@ -125,10 +120,7 @@ function checkNotChanged(
     readonly partitionId: PartitionId;
     readonly wanted: Members;
     readonly asked: Life;
-    /**
-     * The leader's `confIndex` at the call. A node that is behind may have had the wanted members
-     * earlier.
-     */
+    /** The leader's index at the call. A lagging node may have had the wanted members earlier. */
     readonly confIndex: LogIndex;
   },
 ): void {
@@ -152,10 +144,7 @@ function checkNotChanged(
   );
 }
 
-/**
- * During a readmission leaders change members by themselves, so the result may differ from what was
- * asked for.
- */
+/** During a readmission leaders change members by themselves, which may alter the result. */
 function isReadmitting(world: World): boolean {
   return [...world.seats.values()].some(({ expected }) => expected === 'readmission');
 }
@@ -204,7 +193,7 @@ function differences(
   return placesOf(nodeIds, wanted).filter(({ kind }, at) => kind !== present[at]?.kind);
 }
 
-/** Whether every partition keeps a quorum, in all its possible configurations, when the seat's data is lost. */
+/** Whether every possible configuration of every partition keeps a quorum without this seat. */
 export function mayLose(world: World, seat: Seat): boolean {
   const lost = lostSeats(world);
   lost.add(seat.nodeId);

@@ -102,10 +102,7 @@ const rushMax = 10;
 /** Election timeouts for which a fault waits for its moment. */
 const momentElections = 8;
 
-/**
- * Calls `then` with the node that next reaches the moment in the partition, or with undefined after
- * a timeout.
- */
+/** Calls `then` with the node that next reaches the moment, or with undefined after a timeout. */
 function atNext(
   world: World,
   awaited: { readonly moment: Moment; readonly partitionId: PartitionId },

@@ -169,10 +169,7 @@ function anyPartition({ node, random }: Process): PartitionId {
   return node.partitionOf(`key${random.below(12)}`);
 }
 
-/**
- * Finds the members through `verify`, since a node that was removed while it was away may not know
- * of its removal.
- */
+/** Finds the members by `verify`, since a node that was removed while away may not know it. */
 async function groupsOf(run: ModelRun<Counter>, processes: readonly Process[]): Promise<Group[]> {
   const { node } = must(processes[0], 'a node runs');
   const groups: Group[] = [];
@@ -251,10 +248,7 @@ async function expectQuiet({ run }: Story, { partitionId, members }: Group): Pro
   );
 }
 
-/**
- * Rebuilds every replica that differs from a trusted replica. The trusted one may have a stain
- * itself.
- */
+/** Rebuilds every replica that differs from a trusted one, which may have a stain itself. */
 async function repair({ run }: Story, { partitionId, members }: Group): Promise<void> {
   const stainOf = (each: Process): string | undefined => each.machine(partitionId)?.get(stainKey);
   // The only voter cannot be rebuilt.

@@ -23,10 +23,7 @@ import { model as tickets } from './tickets.ts';
 const recipeModels = { lock, queue, map, sequence, leaderTask };
 const models: Readonly<Record<string, Model>> = { feed, sessions, tickets, ...recipeModels };
 
-/**
- * The recipe that the seed has drawn uses the first partition, and the rules of progress use the
- * second.
- */
+/** The seed's recipe uses the first partition, and the rules of progress use the second. */
 const fixedIds = [1, 2] as const;
 
 const counters = Object.entries(models).flatMap(([name, each]) =>

@@ -14,9 +14,7 @@ export const fleetFaultKinds = {
 
 export type FleetFaultKind = keyof typeof fleetFaultKinds;
 
-/**
- * Changes of the partitions. In a run with any of them, operations go to the owners of their keys.
- */
+/** Changes of the partitions. In a run with any of them, operations are routed by key. */
 export const rangeFaultKinds = {
   splitRange: 'a partition is split',
   mergeRanges: 'two neighbours are merged',
@@ -26,9 +24,7 @@ export const rangeFaultKinds = {
   ambush: 'a fault strikes at a chosen moment of a split, a merge or the dropping of a replica',
 } as const;
 
-/**
- * Long faults of one node, during which the other nodes are spared, so that progress can be judged.
- */
+/** Long faults of one node, while the others are spared, so that progress can be judged. */
 export const trialKinds = {
   sickNode: 'the disk of a node is full, hangs or is slow, or its state machines stall',
   catchUp: 'a follower with a slow disk comes back among steady writes, and needs a snapshot',

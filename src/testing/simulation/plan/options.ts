@@ -37,34 +37,26 @@ interface SimulatedWrite<Input, Output> {
   readonly output: (result: unknown) => Output;
 }
 
-/**
- * A client's next operation. The workload draws it, and the run carries it out and records what the
- * client saw.
- */
+/** A client's next operation. The workload draws it, and the run makes and records it. */
 export type SimulatedOperation<Input, Output, Machine extends StateMachine> = SimulatedAddress &
   (
     | ({ readonly kind: 'write' } & SimulatedWrite<Input, Output>)
     | {
         readonly kind: 'batch';
-        /**
-         * Written as one proposal. The model sees separate writes that were called at the same
-         * time.
-         */
+        /** One proposal. The model sees separate writes that were called together. */
         readonly writes: readonly SimulatedWrite<Input, Output>[];
       }
     | {
         readonly kind: 'read';
         readonly input: Input;
-        /** `linearizable` reads (the default) are compared with the model; `local` ones may be old. */
+        /** `linearizable` reads (the default) must fit the model; `local` ones may be old. */
         readonly consistency?: 'linearizable' | 'lease' | 'local';
         readonly output: (machine: Machine) => Output;
       }
   );
 
 export interface SimulatedWorkload<Input, Output, Machine extends StateMachine = StateMachine> {
-  /**
-   * Draws the next operation of a client (0 … clients - 1). All randomness must come from `random`.
-   */
+  /** Draws the next operation of a client (0 … clients - 1), using no randomness but `random`. */
   next(random: Random, client: number): SimulatedOperation<Input, Output, Machine>;
   /**
    * Promises that no two writes have the same type and data, so the run can check that each takes
@@ -116,14 +108,9 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
    * machines, and the entries that listeners get are compared.
    */
   readonly machines?: MachineKind;
-  /**
-   * The sequential model with which the clients' history must be linearizable (default: not
-   * checked).
-   */
+  /** The sequential model that the clients' history must fit (default: not checked). */
   readonly model?: SequentialModel<unknown, Input, Output>;
-  /**
-   * Called for every machine after every batch. Returns what is wrong with its state, or undefined.
-   */
+  /** Called after every batch of every machine. Returns what is wrong, or undefined. */
   readonly invariant?: (machine: Machine, partitionId: PartitionId) => string | undefined;
   /** A profile's name, or one of your own (default `swarm`). */
   readonly faults?: ProfileName | FaultProfile;
@@ -158,10 +145,7 @@ export interface SimulationSettings {
   readonly isFleet: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
-  /**
-   * Progress is judged during some faults. Such a run keeps three voters, so that one voter can be
-   * sick.
-   */
+  /** Progress is judged during some faults. The run keeps three voters, so one can be sick. */
   readonly hasTrials: boolean;
   readonly durationMs: number;
   readonly clients: number;
@@ -179,10 +163,7 @@ export interface SimulationSettings {
 /** Combined with the 32-bit hash of a stream's name, a seed must still be a safe integer. */
 const seedMax = 0x1f_ffff;
 
-/**
- * The run's stream of random numbers with this name. Drawing from one stream does not affect the
- * others.
- */
+/** The run's stream of random numbers with this name. Streams do not affect each other. */
 export function streamOf(seed: number, name: string): Random {
   whole('seed', seed, 0, seedMax);
   return seededRandom(seed * 0x1_0000_0000 + crc32(name));

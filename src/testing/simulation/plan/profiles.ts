@@ -12,17 +12,14 @@ export interface FaultProfile {
   readonly offPercent: number;
   /** Milliseconds between two faults, on average: drawn from this list for each seed. */
   readonly gapMs: readonly number[];
-  /**
-   * The most frames per ten thousand that are lost, copied, reordered or delayed even between
-   * faults.
-   */
+  /** The most frames per 10,000 that are lost, copied, reordered or delayed between faults. */
   readonly noiseMax: number;
   /** Values of the node options of these names. */
   readonly trailingEntries: readonly number[];
   readonly checkpointEntries: readonly number[];
   /** Bytes by which snapshots are padded. Each seed draws one value. */
   readonly snapshotPadding: readonly number[];
-  /** Clocks are 5 % fast or slow, the most that leases allow, and every process draws its own `tickMs`. */
+  /** Clocks are 5 % off, the most that leases allow, and each process draws its `tickMs`. */
   readonly hasUnevenClocks?: boolean;
   /** States that a long run of this profile must reach. */
   readonly promises: readonly CoverageState[];
@@ -432,9 +429,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     gapMs: [500, 1_000],
     hasUnevenClocks: true,
   }),
-  /**
-   * All faults except older images and changes of the nodes or partitions, with the most promises.
-   */
+  /** All faults except older images and changes of the nodes or partitions. */
   long: profile({
     weights: { ...commonWeights, ...atMoments },
     trailingEntries: [0, 3, 20, 4_096],

@@ -22,10 +22,7 @@ export interface PlannedFault {
 
 /** The latest start of the first fault. Some seeds disturb the cluster while it forms. */
 const quietMsMax = 1_000;
-/**
- * The share of a run in which faults begin. The rest is quiet, so that the last faults show their
- * effects.
- */
+/** The share of a run in which faults begin. The quiet rest lets the last faults take effect. */
 export const lastPart = 0.95;
 
 export function planFaults(

@@ -31,10 +31,10 @@ import {
 import type { ProcessClock } from './process-clock.ts';
 import type { UnsyncedFate } from './simulated-files.ts';
 
-/** Where in a write a process dies: nothing written yet; written, not synced; synced, but not reported. */
+/** Where in a write a process dies: before the write, before the sync, or before the answer. */
 export type WritePhase = 'beforeWrite' | 'beforeSync' | 'beforeAnswer';
 
-/** `kill`: only the process ends. `power`: the machine loses power, and with it all data that was not synced. */
+/** `kill`: only the process ends. `power`: the machine loses power, and its unsynced data. */
 export type CrashKind = 'kill' | 'power';
 
 export interface SimulatedDisk {
@@ -239,10 +239,7 @@ export function simulatedDisk(options: {
   return Object.assign(disk, engine);
 }
 
-/**
- * Decides what a crash leaves of the log. The time decides for a write in flight, and chance for
- * unsynced records.
- */
+/** Decides what a crash leaves of the log: by time for a write in flight, else by chance. */
 function closeLog(disk: Disk, kind: CrashKind): UnsyncedFate {
   const now = disk.nowMs();
   const written = disk.log.filter((record) => record.writtenAtMs <= now);
@@ -450,8 +447,5 @@ function tryDamage(disk: Disk): boolean {
   return true;
 }
 
-/**
- * The records that must follow a damaged one. Some may be unsynced commit indexes, whose marks
- * prove nothing.
- */
+/** Records that must follow a damaged one; unsynced commit indexes among them prove nothing. */
 export const provenBehind = 4;

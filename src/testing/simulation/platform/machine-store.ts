@@ -18,10 +18,7 @@ export interface MachineStore {
   synced: StoredState;
   /** Written since, oldest first. */
   unsynced: StoredState[];
-  /**
-   * The last crash came after the machine had deleted its state, and before it had restored
-   * another.
-   */
+  /** The last crash came between the deletion of a state and the restore of another. */
   isEmptied: boolean;
 }
 

@@ -29,7 +29,7 @@ import { joined } from '../../snapshot-bytes.ts';
 import type { Coverage } from '../plan/coverage.ts';
 import type { ProcessClock } from './process-clock.ts';
 
-/** `silent`: frames vanish and the sender does not know. `cut`: the connection is reset, and cannot be made again. */
+/** `silent`: frames vanish unnoticed. `cut`: the connection is reset, and cannot be made. */
 export type LinkState = 'up' | 'silent' | 'cut';
 
 /** How a link treats its frames. Chances are per ten thousand. */
@@ -61,7 +61,7 @@ export interface SimulatedNetwork {
   transport(nodeId: NodeId, clock: ProcessClock): Transport;
   setLink(from: NodeId, to: NodeId, state: LinkState): void;
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void;
-  /** The process at `nodeId` has ended. Its peers notice at once (`kill`) or after a timeout (`power`). */
+  /** A process has ended. Its peers notice at once (`kill`) or after a timeout (`power`). */
   died(nodeId: NodeId, kind: 'kill' | 'power'): void;
   /** Everything works from now on, and all links are of this quality. */
   heal(quality: LinkQuality): void;
@@ -329,10 +329,7 @@ function isRefused(port: Port, peer: Peer, target: Port): boolean {
   return true;
 }
 
-/**
- * Breaks the connections over a disturbed link: at once if it is cut, and after the keep-alive if
- * it is silent.
- */
+/** Breaks the connections over a link: at once if it is cut, after the keep-alive if silent. */
 function disturbConnections(network: Network, a: NodeId, b: NodeId, state: LinkState): void {
   if (state === 'up') return;
   const connectionOf = (from: NodeId, to: NodeId) =>
@@ -434,7 +431,7 @@ function deliver(
   });
 }
 
-/** The port promises that frames arrive at most once. Only forwarded writes and calls rely on that. */
+/** The port delivers frames at most once, but only forwarded writes and calls rely on that. */
 function repeatablePart(frame: Frame): Frame {
   return {
     ...frame,

@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../../ports/clock.ts';
 export interface ProcessClock extends Clock {
   /** Delivers input from outside: now, when the process continues, or never. */
   input(callback: () => void): void;
-  /** From now on nothing happens in this process. On a suspended machine, its monotonic clock stops too. */
+  /** Holds all events of this process. On a suspended machine, the monotonic clock stops too. */
   pause(how?: { readonly isSuspended: boolean }): void;
   /** Ends a pause, and runs the late timers and then the waiting input. */
   resume(): void;

@@ -17,10 +17,7 @@ export type FileStep = 'write' | 'sync' | 'read' | 'names';
 /** The process that uses the files. It decides how long a step takes and whether the step fails. */
 export interface FilesOwner {
   readonly isDead: boolean;
-  /**
-   * Called before the step takes effect. Rejects if the step fails, and never settles if the
-   * process dies.
-   */
+  /** Precedes the step. Rejects if the step fails, and never settles if the process dies. */
   before(step: FileStep, byteLength: number): Promise<void>;
   /** Called after the step has taken effect. */
   after(step: FileStep): Promise<void>;
@@ -225,10 +222,7 @@ function written(content: Uint8Array, position: number, bytes: Uint8Array): Uint
   return target;
 }
 
-/**
- * Extends the content with zeros. Spare room in the buffer lets a file grow without a copy at every
- * write.
- */
+/** Extends the content with zeros. Spare room in the buffer saves a copy at most writes. */
 function grown(content: Uint8Array, byteLength: number): Uint8Array {
   if (byteLength <= content.buffer.byteLength) return new Uint8Array(content.buffer, 0, byteLength);
   const buffer = new ArrayBuffer(2 * byteLength);

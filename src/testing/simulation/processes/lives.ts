@@ -65,10 +65,7 @@ export function beginLife(world: World, seat: Seat): void {
   });
 }
 
-/**
- * The clock rate and tick of a seat's newest process; undefined unless the profile has uneven
- * clocks.
- */
+/** The clock rate and tick of a seat's newest process, if the profile has uneven clocks. */
 function unevenClock({ settings }: World, { nodeId, livesCount }: Seat) {
   if (settings.profile.hasUnevenClocks !== true) return undefined;
   const random = streamOf(settings.seed, `clock ${nodeId} ${livesCount}`);

@@ -172,10 +172,7 @@ export function noteMembers(world: World, partitionId: PartitionId, confState: C
   }
 }
 
-/**
- * Called when a log without a state machine skips to a checkpoint. Its listeners miss the entries
- * in between.
- */
+/** Called when a log without a state machine skips to a checkpoint, past its listeners. */
 export function noteJump(
   world: World,
   life: Life,
@@ -199,9 +196,7 @@ export function noteJump(
   );
 }
 
-/**
- * Counts the compactions of a log without a state machine, and those that a slow member held back.
- */
+/** Counts the compactions of a log without a state machine, and those that were held back. */
 export function noteLogOnly({ coverage }: World, life: Life, partition: Partition): void {
   const log = life.logs.get(partition.id);
   if (log === undefined) return;

@@ -22,9 +22,7 @@ export interface EventLog {
     where?: { readonly nodeId?: string; readonly partitionId?: number },
     fields?: Readonly<Record<string, unknown>>,
   ): void;
-  /**
-   * The last events, oldest first. With `partitionId`, the events of other partitions are left out.
-   */
+  /** The last events, oldest first, leaving out those of partitions other than `partitionId`. */
   last(count: number, partitionId?: number): readonly SimulationEvent[];
   /** Hash over all lines of a recorded run: equal for equal runs. */
   digest(): string;

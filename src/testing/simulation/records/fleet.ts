@@ -14,10 +14,7 @@ import type { DurableView } from './durable-view.ts';
 /** How a node is started: with `members`, with `bootstrapExpect`, or with `join` and this role. */
 export type Entrance = 'listed' | 'founder' | MemberRole;
 
-/**
- * A change that the operator repeats until it succeeds. It concerns the members whose wishes refer
- * to it.
- */
+/** A change that the operator repeats until it succeeds, for the wishes that refer to it. */
 export interface Order {
   readonly kind: 'setRole' | 'remove' | 'leave' | 'replace' | 'setList';
   /** When the next call is made; infinite while one is under way. */
@@ -60,10 +57,7 @@ export interface Fleet {
   readonly firstNodes: readonly NodeId[];
   /** The option `bootstrapExpect` of founders. */
   readonly expectedCount: number;
-  /**
-   * With `anchor`, discovery reports only the address of the first node, so that node must not
-   * change.
-   */
+  /** With `anchor`, discovery reports only the first node's address, which must not change. */
   readonly discovery: 'names' | 'addresses' | 'anchor';
   readonly entrances: Map<NodeId, Entrance>;
   /** One for each member of `roster`. */
@@ -83,7 +77,7 @@ export interface Fleet {
   readonly configurations: Map<PartitionId, Configuration>;
   /** For each node, the last time at which a call may have asked to take its vote away. */
   readonly unwantedAtMs: Map<NodeId, number>;
-  /** The fewest voters that the target of each merge has had since it began, by the version of the merge. */
+  /** By the version of each merge: the fewest voters that its target has had since it began. */
   readonly targetCounts: Map<number, number>;
 }
 
@@ -114,10 +108,7 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
   };
 }
 
-/**
- * Whether all other nodes depend on this node's address. Such a node is never moved, removed or
- * emptied.
- */
+/** Whether all others need this node's address, so that it is never moved, removed or emptied. */
 export function isAnchor({ discovery, firstNodes }: Fleet, nodeId: NodeId): boolean {
   return discovery === 'anchor' && nodeId === firstNodes[0];
 }

@@ -39,17 +39,14 @@ export interface Ranges {
   readonly keylessCounts: Map<PartitionId, Counts>;
   /** For each entry, by partition and index: its number among the writes of its hash. */
   readonly ordinals: Map<string, number>;
-  /**
-   * Functions and their results cannot be sent, so queries and answers are positions in these two
-   * lists.
-   */
+  /** Functions cannot be sent, so queries and answers are positions in these two lists. */
   readonly queries: ((machine: StateMachine) => unknown)[];
   readonly answers: unknown[];
   /** Calls of the operator that are under way. */
   callCount: number;
 }
 
-/** The balancer moves one replica at a time, so with more partitions it would not come to rest within a run. */
+/** The balancer moves one replica at a time, so more partitions would not settle within a run. */
 const placedPartitionsMax = 64;
 
 export function newRanges(settings: SimulationSettings): Ranges {

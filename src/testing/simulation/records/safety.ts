@@ -52,10 +52,7 @@ export interface ReplicaWatch {
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
   confIndex: LogIndex;
-  /**
-   * How far a quorum has the entries that this leader inherited. It begins at the commit index of
-   * its election.
-   */
+  /** How far a quorum has this leader's inherited entries; at first, its commit index. */
   inheritedIndex: LogIndex;
   /**
    * The replica leads without a committed entry of its term. It is then checked even if only its
@@ -274,10 +271,7 @@ function checkLeader(replica: Replica): void {
   }
 }
 
-/**
- * If a crash could undo a leader's own vote, the replica might lead the same term again with
- * another log.
- */
+/** If a crash could undo a leader's own vote, it might lead that term again with another log. */
 function checkOwnVote({ safety, record, watch, raft }: Replica): void {
   const { currentTerm: term, id } = raft;
   const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;

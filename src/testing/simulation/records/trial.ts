@@ -29,10 +29,7 @@ export interface SicknessView {
   readonly isOn: boolean;
   /** Makes the node sick. */
   strike(): void;
-  /**
-   * Whether, since `sinceMs`, this node has run as a member and every partition has had a healthy
-   * quorum.
-   */
+  /** Whether this node has run as a member, with healthy quorums everywhere, since `sinceMs`. */
   isSoundSince(nodeId: NodeId, sinceMs: number): boolean;
 }
 

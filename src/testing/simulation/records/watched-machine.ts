@@ -56,14 +56,11 @@ export interface WatchOptions {
   readonly tally: Tally | undefined;
   readonly order: AppliedOrder;
   readonly clock: ProcessClock;
-  /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once; infinite: after `stallEnd`. */
+  /** Milliseconds that `apply` and `snapshot` take. If infinite, they wait for `stallEnd`. */
   readonly delayMs: () => number;
   readonly stallEnd: () => Promise<void> | undefined;
   readonly giving: Giving;
-  /**
-   * Finds the tally of another machine of this process. If this is undefined, the machine has no
-   * `copyRange`.
-   */
+  /** Finds the tally of another machine of this process. Absent: there is no `copyRange`. */
   readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
   /** The machine's own store; undefined for a machine in memory. */
   readonly store: MachineStore | undefined;
@@ -113,10 +110,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           },
         });
 
-  /**
-   * Splits and merges change a state without an entry, so in such runs the tally compares the
-   * states instead.
-   */
+  /** Splits and merges change a state without an entry, so there the tally compares instead. */
   function compareState(index: LogIndex, state: Uint8Array): void {
     if (tally === undefined && !options.isAltered()) noteState(order, index, state);
   }
@@ -190,10 +184,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return give({ index, chain }, state);
   }
 
-  /**
-   * The state is read only after a delay, so an entry that is wrongly applied meanwhile raises an
-   * alarm.
-   */
+  /** Reads the state after a delay, so that an entry applied meanwhile raises an alarm. */
   async function stateDigest(): Promise<SnapshotBytes | undefined> {
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
@@ -251,10 +242,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     checkInvariant();
   }
 
-  /**
-   * Deletes the range and restores it in two steps, so that a fault can strike while its keys are
-   * missing.
-   */
+  /** Deletes the range and then restores it, so that a fault can strike between the steps. */
   async function restoreRange(
     range: KeyRange,
     data: SnapshotData | undefined,

@@ -72,7 +72,7 @@ export function keyValueProof(
   };
 }
 
-/** One seed in so many has more than 256 partitions. It is short, since each of its steps costs much more. */
+/** One seed in so many has over 256 partitions. Its run is short, since each step costs more. */
 const manyPartitionsOneIn = 16;
 
 function everythingProof(seed: number): KeyValueSimulation {

@@ -32,10 +32,7 @@ export function steadyLives(world: World): Life[] {
   });
 }
 
-/**
- * Whether every partition has a quorum of steady processes without this node, in the configuration
- * of each member.
- */
+/** Whether each member of every partition sees a quorum of steady processes without this node. */
 export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
   const healthy = steadyLives(world).filter(({ seat }) => seat.nodeId !== nodeId);
   const ids = new Set(healthy.map(({ seat }) => seat.replicaId));

@@ -12,10 +12,7 @@ import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.
 const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
 type Sickness = (typeof sicknesses)[number];
 
-/**
- * Election timeouts for which a node is sick: exactly the first without a model, and at most the
- * second with one.
- */
+/** Election timeouts for which a node is sick without a model, and at most with one. */
 const sickElections = 20;
 const sickElectionsMax = 200;
 

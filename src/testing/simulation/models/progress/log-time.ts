@@ -4,7 +4,7 @@ import { timestampWallMs } from '../../../../time/timestamp.ts';
 import type { ModelProcess } from '../support/model.ts';
 import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 
-/** Clocks that count as right are up to ten seconds off, and a restart sets a hybrid clock somewhat ahead. */
+/** A right clock is up to ten seconds off, and a restart sets a hybrid clock somewhat ahead. */
 const toleranceMs = 60_000;
 
 /** Makes a write in this process, and judges its timestamp. */
@@ -26,10 +26,7 @@ export async function checkLogTime(
   if (Number.isFinite(run.clocksRightSinceMs)) run.count('timely');
 }
 
-/**
- * Checks the time of the log at the end of a run, after waiting out a clock that was wrong until
- * then.
- */
+/** Checks the time of the log at the end of a run, after waiting out a wrong clock. */
 export async function checkLastLogTime(
   run: ProgressRun,
   processes: readonly ModelProcess[],

@@ -23,16 +23,11 @@ export interface Model<
   readonly profiles: readonly [ProfileName, ...ProfileName[]];
   /** Describes each counter. A few short runs of the first profile must raise the first counter. */
   readonly counters: Readonly<Record<Counter, string>>;
-  /**
-   * If true, some seeds have no state machines, and `applied` gets the entries that listeners are
-   * told.
-   */
+  /** If true, some seeds have no state machines, and `applied` gets what listeners get. */
   readonly worksWithoutMachines?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
   cluster?(random: Random): ModelCluster;
-  /**
-   * Called once per run, before any node starts. The model keeps its state in this call's closure.
-   */
+  /** Called once per run, before any node starts. The model's state lives in this call. */
   begin(run: ModelRun<Counter>): ModelParts<Machine>;
 }
 
@@ -45,25 +40,19 @@ interface ModelCluster
 export interface ModelParts<Machine extends StateMachine> {
   /** If this is absent, the key-value machine and its clients run, and the model must not write. */
   stateMachine?(partitionId: PartitionId, nodeId: NodeId): Machine;
-  /**
-   * Whether the model has changed this state without an entry. Such a state may differ and raise an
-   * alarm.
-   */
+  /** Whether the model has changed this state without an entry, so that it may differ. */
   isAltered?(machine: Machine): boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /** The key by which an entry was routed. Required with `stateMachine` where partitions change. */
   keyOf?(entry: CommittedEntry): string;
-  /** The first partitions, whose machines stay in memory and are never split or merged. They need no `keyOf`. */
+  /** The first partitions, which stay in memory, are never split or merged, and need no keys. */
   readonly fixedIds?: readonly PartitionId[];
-  /**
-   * Starts the fault of a trial, and judges progress meanwhile. It must return soon after the trial
-   * has ended.
-   */
+  /** Starts a trial's fault and judges progress. Must return soon after the trial has ended. */
   examine?(trial: TrialView, processes: readonly ModelProcess<Machine>[]): Promise<void>;
   /** Called once per entry, in log order, when the first state machine has applied it. */
   applied?(entry: CommittedEntry, result: unknown): void;
-  /** One operation of a client outside the nodes. It is repeated, with pauses, until the faults end. */
+  /** One operation of a client outside the nodes, repeated with pauses until the faults end. */
   client?(client: ModelClient<Machine>): Promise<void>;
   /**
    * Runs once in every process, when its node is open. A pause of the process holds the actor, and
@@ -71,7 +60,7 @@ export interface ModelParts<Machine extends StateMachine> {
    * after `finish`.
    */
   actor?(process: ModelProcess<Machine>): Promise<void>;
-  /** The last check, when the healed cluster is at rest. Time passes meanwhile, and it may call the nodes. */
+  /** The last check, in the healed cluster at rest. It may call the nodes and let time pass. */
   finish?(processes: readonly ModelProcess<Machine>[]): Promise<void> | void;
 }
 
@@ -90,9 +79,7 @@ export interface ModelRun<Counter extends string = string> {
   readonly timeCorrectionCount: number;
   /** The key with this number, for the model's writes. */
   key(number: number): string;
-  /**
-   * Waits in true time. This is for clients and `finish`; an actor uses the `sleep` of its process.
-   */
+  /** Waits in true time, for clients and `finish`. An actor uses its process's `sleep`. */
   sleep(ms: number): Promise<void>;
   count(counter: Counter): void;
   /** Unless `holds`, the run ends after this step with a violation of `rule`. It does not throw. */

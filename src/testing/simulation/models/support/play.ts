@@ -130,10 +130,7 @@ function playOf(stage: Stage): Play {
   };
 }
 
-/**
- * Replaces `apply` in the machine itself, without a wrapper, because a model may rely on the
- * machine's identity.
- */
+/** Replaces `apply` in the machine itself, because a model may rely on the machine's identity. */
 function observed(stage: Stage, machine: StateMachine): StateMachine {
   const apply = machine.apply.bind(machine);
   function tell(entries: readonly CommittedEntry[], results: readonly unknown[] | void) {

@@ -9,10 +9,7 @@ export interface Worker extends ModelProcess {
 }
 
 interface RecipeParts {
-  /**
-   * Each step is repeated in every process, with pauses, until the faults end and the recipes are
-   * closed.
-   */
+  /** Every process repeats each step, with pauses, until the faults end and the recipes close. */
   readonly steps: readonly ((worker: Worker) => Promise<unknown>)[];
   /** The last check, with recipes that are opened anew. */
   finish(workers: readonly [Worker, ...Worker[]]): Promise<void>;
@@ -20,9 +17,7 @@ interface RecipeParts {
 
 /** Short enough to expire in many faults. */
 export const leaseMs = 400;
-/**
- * Milliseconds between two jumps of the recipes' wall clock, which goes forward and back in turn.
- */
+/** Milliseconds between two jumps of the recipes' wall clock, forward and back in turn. */
 const jumpGapMs = 1_300;
 /** For calls of the last check, which the healed cluster must answer. */
 export const patience = { timeoutMs: 30_000 } as const;
