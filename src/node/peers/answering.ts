@@ -6,7 +6,7 @@ import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { unavailable, unknownCallReason } from './calls.ts';
 import type { Peers } from './context.ts';
 
-/** Errors that the caller would take for its own node's. */
+/** Errors that are not passed on, because the caller would think that its own node has stopped. */
 const ownErrors: ReadonlySet<ErrorCode> = new Set([
   'NODE_CLOSED',
   'NODE_REMOVED',
@@ -20,7 +20,7 @@ const ownErrors: ReadonlySet<ErrorCode> = new Set([
 
 const noBytes = new Uint8Array(0);
 
-/** Never rejects. */
+/** Answers a call, with its response or its error. Never rejects. */
 export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Promise<void> {
   const { nodeId } = peers.settings;
   let bytes: Uint8Array = noBytes;
@@ -49,7 +49,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
 /** Room in a frame for the other fields of a response. */
 const overheadBytes = 1_024;
 
-/** The transport would drop a larger response, and its caller would wait in vain. @throws REQUEST_REFUSED */
+/** Refuses a response that is too large for a frame: the transport would drop it, and the caller would wait in vain. @throws REQUEST_REFUSED */
 function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
   if (bytes.byteLength + overheadBytes <= (transport.frameBytesMax ?? Infinity)) return bytes;
   const reason = `its result has ${bytes.byteLength} bytes, too many for a frame`;

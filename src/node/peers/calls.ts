@@ -16,17 +16,17 @@ import { isTakingPart, type PeerTable } from './table.ts';
 /** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
 const upkeepCallsMax = 1_024;
 
-/** @template Context what its answer needs; `never` for a caller, who does not answer */
+/** @template Context what `answer` needs; `never` where the topic is only called */
 export interface Topic<Request, Response, Context = never> {
-  /** On the wire. Other fields need another name. */
+  /** The name on the wire. A topic whose request or response changes needs another name. */
   readonly name: string;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
-  /** It has no effect, so a node that closes does not wait for it. */
+  /** The call has no effect, so a node that closes does not wait for it. */
   readonly isReadOnly?: true;
-  /** The cluster's own work, which callers that fill the table of calls must not hold up. */
+  /** The call is the cluster's own work, which must go on while applications fill the table of calls. */
   readonly isUpkeep?: true;
-  /** The caller gets a `KommanderError` that it throws. */
+  /** A `KommanderError` that this function throws goes to the caller. */
   answer(context: Context, request: Request, from: NodeId): Response | Promise<Response>;
 }
 
@@ -58,6 +58,8 @@ export function takesCalls(peers: PeerTable, nodeId: NodeId): boolean {
 }
 
 /**
+ * Calls a peer once, and resolves with its response.
+ *
  * @param peer may be this node
  * @throws PEER_UNAVAILABLE, QUEUE_FULL, ABORTED, and what the answer throws
  */
@@ -67,7 +69,7 @@ export async function callPeer<Request, Response>(
   { topic, request, limits }: PeerCall<Request, Response>,
 ): Promise<Response> {
   const { nodeId, queuedEntriesMax } = peers.settings;
-  // Without its timer, nothing would end the wait.
+  // A node that is not running has no timer that would end the wait.
   if (peers.node.state !== 'running')
     throw unavailable(peer, `this node is ${peers.node.state}`, false);
   if (peer === nodeId) return callSelf(peers, { topic, request, limits });
@@ -93,7 +95,7 @@ export async function callPeer<Request, Response>(
   }
 }
 
-/** The caller's limits hold here too. */
+/** Answers a call of this node itself, within the caller's limits. */
 function callSelf<Request, Response>(
   peers: Peers,
   { topic, request, limits }: PeerCall<Request, Response>,
@@ -117,6 +119,7 @@ function callSelf<Request, Response>(
   });
 }
 
+/** Settles the call that a response belongs to, unless the call has ended. */
 export function handleCallResponse(peers: Peers, from: NodeId, item: CallResponseItem): void {
   const { requestId, bytes, refused, mayHaveCommitted } = item;
   const call = peers.calls.get(requestId);
@@ -155,6 +158,7 @@ function fail(peers: Peers, requestId: number, reason: string): void {
   call?.wait.fail(unavailable(call.peer, reason, call.wait.mayTakeEffect));
 }
 
+/** The error for a call that has no answer. */
 export function unavailable(
   peer: NodeId,
   reason: string,
@@ -171,6 +175,7 @@ export function unavailable(
 /** The words by which a node of any release refuses a topic that it does not have. */
 export const unknownCallReason = 'its version lacks this call';
 
+/** Whether a call failed because the peer runs a release without its topic. */
 export function isUnknownCall(error: unknown): boolean {
   return isKommanderError(error, 'PEER_UNAVAILABLE') && error.details.reason === unknownCallReason;
 }

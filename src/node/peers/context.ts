@@ -15,7 +15,7 @@ export interface Peers extends Shared, MemberTable {
   readonly scheduleFlush: () => void;
   readonly calls: PeerCalls;
   readonly answers: Answers;
-  /** Ends the pauses of those who wait to try again. */
+  /** The functions that end the pauses of callers who wait to try again. */
   readonly sleepers: Set<() => void>;
   readonly releases: Releases;
 }

@@ -1,4 +1,4 @@
-// Asks a peer for facts about itself, where no answer is an answer too.
+// Asks a peer for facts about itself. A missing answer is no error here, but a fact to report.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -8,7 +8,7 @@ import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';
 import { isConnected } from './table.ts';
 
-/** The answer of a slow node is the one that matters. */
+/** Long, because the answer of a slow node matters most. */
 const inquiryTimeoutMs = 3_000;
 
 /** Why a peer cannot be asked. */

@@ -6,6 +6,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import type { Peers } from './context.ts';
 
+/** This node's current replica id. */
 export function ownReplicaId(peers: Peers): ReplicaId {
   return must(peers.replicaIds.get(peers.settings.nodeId), 'a node is a member of its own cluster');
 }

@@ -4,7 +4,7 @@ import type { Codec } from '../../base/codec.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Wait } from '../shared/wait.ts';
 
-/** The calls that wait for their responses, by request id. At most `queuedEntriesMax`, and some for upkeep. */
+/** The calls that wait for their responses, by request id. There are at most `queuedEntriesMax`, and `upkeepCallsMax` more for upkeep. */
 export type PeerCalls = Map<number, { readonly peer: NodeId; readonly wait: Wait<Uint8Array> }>;
 
 /** How this node answers each topic, by its name. */

@@ -22,14 +22,14 @@ import { encodeGenesis, type Genesis, readGenesis } from '../../shared/formats/g
 export interface JoinQuestion {
   readonly kind: 'join';
   readonly clusterId: string;
-  /** Of the data directory. */
+  /** The nonce of the caller's data directory. */
   readonly nonce: string;
   readonly endpoint: Endpoint;
   readonly role: MemberRole;
 }
 
 export type Question =
-  /** Only asks. The caller adds its endpoint, so that a node without a cluster can ask back. */
+  /** Asks only for the answer. The caller adds its endpoint, so that a node without a cluster can ask back. */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
   | JoinQuestion
   /** The steps by which new nodes agree on a genesis record (`cluster/acceptor.ts`). */
@@ -55,11 +55,11 @@ export function aboutSelf(clock: Clock): About {
 /** The answer of a node that has a genesis record. */
 export interface MemberAnswer {
   readonly kind: 'member';
-  /** Its own, and those of the nodes that it reaches. */
+  /** The endpoints of the answering node and of the nodes that it reaches. */
   readonly endpoints: ReadonlyMap<NodeId, Endpoint>;
   readonly genesis: Genesis;
   readonly roster: Roster;
-  /** Why it has not admitted the asking node yet. */
+  /** Why the member has not admitted the asking node yet. */
   readonly problem: string | undefined;
   readonly about?: About;
 }
@@ -67,15 +67,15 @@ export interface MemberAnswer {
 /** The answer of a node without a cluster. */
 export interface NewcomerAnswer {
   readonly kind: 'newcomer';
-  /** Its own, and those of the nodes that it reaches. */
+  /** The endpoints of the answering node and of the nodes that it reaches. */
   readonly endpoints: ReadonlyMap<NodeId, Endpoint>;
   readonly acceptor: AcceptorState;
-  /** Its option `bootstrapExpect`; 0 if it only joins. */
+  /** The node's option `bootstrapExpect`; 0 if the node only joins. */
   readonly expectedCount: number;
   readonly partitionCount: number;
   /** Undefined in releases whose partition map cannot change. */
   readonly keyRouting: KeyRouting | undefined;
-  /** Whether it has stored what `prepare` or `accept` asked for. */
+  /** Whether the node has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
   readonly about?: About;
 }
@@ -109,10 +109,10 @@ export async function askNode(
 }
 
 const formatVersion = 1;
-/** By their encoded numbers. */
+/** A kind is encoded as its position here. */
 const questionKinds = ['lookup', 'join', 'prepare', 'accept', 'chosen'] as const;
 const answerKinds = ['member', 'newcomer'] as const;
-/** Characters of a nonce or an endpoint that may get into the roster. */
+/** The longest nonce or endpoint in a request. Both may get into the roster. */
 const textCharsMax = 300;
 
 export function encodeQuestion(question: Question): Uint8Array {

@@ -1,5 +1,5 @@
-// A member's answers to nodes that are not its peers. It answers at once with what it knows, and admits a new node
-// meanwhile; that node asks again until it finds itself in the roster.
+// A member's answers to direct requests. The member answers at once with what it knows, and admits a new node
+// meanwhile; the new node asks again until it finds itself in the roster.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -30,7 +30,7 @@ const joinsMax = 8;
 
 const phases = { voter: 'joiningAsVoter', learner: 'joiningAsLearner', none: 'member' } as const;
 
-/** @throws NODE_CLOSED; MEMBERSHIP_REFUSED asking again will not help */
+/** Answers with this node's view of the cluster. @throws NODE_CLOSED; MEMBERSHIP_REFUSED asking again will not help */
 export function answerAsMember(control: Control, from: NodeId, question: Question): MemberAnswer {
   const { genesis, roster } = control.cluster;
   const { state } = control.node;
@@ -57,7 +57,7 @@ export function answerAsMember(control: Control, from: NodeId, question: Questio
   };
 }
 
-/** @returns what has gone wrong so far */
+/** Begins to admit a node, unless that is under way. @returns what has gone wrong so far */
 function handleJoin(control: Control, nodeId: NodeId, question: JoinQuestion): string | undefined {
   if (control.peers.replicaIds.has(nodeId)) {
     noteEmptied(control, nodeId, question);
@@ -78,7 +78,7 @@ function handleJoin(control: Control, nodeId: NodeId, question: JoinQuestion): s
   return attempt.problem;
 }
 
-/** Never rejects. */
+/** Commits a roster with the new node. Never rejects: a failure is left in `attempt`. */
 async function admit(
   control: Control,
   { nodeId, nonce, endpoint, role }: JoinQuestion & { readonly nodeId: NodeId },
@@ -103,7 +103,7 @@ async function admit(
     }
     const { removedIdMax } = control.cluster.roster;
     await commitRoster(backgroundOperation(control), (roster) => {
-      // Another member may have admitted it, and it may even have been removed since. If not, it asks again.
+      // Another member may have admitted the node, which may even have been removed since. A node that still wants to join asks again.
       if (memberNamed(roster, nodeId) !== undefined || roster.removedIdMax !== removedIdMax)
         return undefined;
       checkRoom(control, roster);

@@ -72,7 +72,7 @@ function storedGenesis(
       { code: 'WAL_CORRUPT' },
     );
   }
-  // Until it has a cluster, the node may get another id: its first one may be taken.
+  // Until the node has a cluster it may get another id, because its first id may be taken.
   if (stored === undefined) return undefined;
   const owner = meta.get(metaKeys.nodeId);
   const ownerId =
@@ -84,7 +84,7 @@ function storedGenesis(
   return decodeGenesis(stored);
 }
 
-/** @param nonce with which the directory has accepted a list of members; they may have formed their cluster with it */
+/** @param nonce the one with which the directory has accepted a list of members, who may have formed their cluster with that nonce */
 function acceptorOf({ meta }: WalContents, nonce: string = drawNonce()): AcceptorState {
   const stored = meta.get(metaKeys.acceptor);
   if (stored === undefined) return { nonce, promised: 0, accepted: undefined };
@@ -204,6 +204,6 @@ function isInUse(
 ): boolean {
   if (isRetired(map, partitionId))
     return baseDescriptor(partitionId, base)?.range?.isReleased !== true;
-  // A split may be ahead of the map. Without a vote or a log, it is left of a genesis record that was replaced.
+  // A split may be ahead of the map. A partition without a vote or a log is left over from a genesis record that was replaced.
   return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
 }

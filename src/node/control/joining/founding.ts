@@ -1,5 +1,5 @@
 // Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of `cluster/acceptor.ts`. Any
-// node may propose, and finishes what a crashed one has begun. They take turns by their ids, so that they rarely compete.
+// node may propose, and finishes what a crashed one has begun. The nodes take turns by their ids, so that they rarely compete.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
@@ -17,7 +17,7 @@ const steadyElections = 2;
  *
  * @param others the other nodes without a cluster, each once
  * @param silentCount endpoints from the options and from discovery that did not answer
- * @returns what it waits for
+ * @returns what this node waits for
  */
 export async function tryFound(
   newcomer: Newcomer,
@@ -77,7 +77,7 @@ async function propose(
   await granting(newcomer, others, { kind: 'chosen', ballot, record });
 }
 
-/** Asks this node and the others. @returns those that agree */
+/** Asks this node and the others. @returns the nodes that agree */
 async function granting(
   newcomer: Newcomer,
   others: readonly Acceptor[],
@@ -99,7 +99,7 @@ async function granting(
   return [self, ...same].filter(({ isGranted }) => isGranted);
 }
 
-/** The nonces give the cluster an id that no other has. Its roster begins with version 1: all of them understand it. */
+/** The nonces give the cluster an id that no other has. The roster begins with version 1, which every node that can found a cluster understands. */
 function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
   const first = promises.slice(0, settings.bootstrapExpect);
   const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));

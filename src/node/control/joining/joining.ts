@@ -1,5 +1,5 @@
-// Finds a cluster for a node with an empty directory. In rounds, it looks for other nodes (`search.ts`). If members answer,
-// it asks them for admission until their roster has it; if none does, it may form a cluster (`founding.ts`). The node
+// Finds a cluster for a node with an empty directory. In rounds, the node looks for others (`search.ts`). If members answer,
+// the node asks them for admission until it is in their roster; if no member answers, it may form a cluster (`founding.ts`). The node
 // gets its replicas later, as a member (`roster/own-entry.ts`).
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -16,7 +16,7 @@ import { type Leads, lookUpAll } from './search.ts';
 /** What a round ends with: the cluster, or the error to give if the time is over. */
 type Outcome = FirstState | KommanderError;
 
-/** Election timeouts before a reason to wait is logged again, after others. */
+/** Election timeouts before a reason to wait is logged again, if other reasons came in between. */
 const repeatElections = 10;
 
 /**

@@ -29,13 +29,13 @@ export interface Newcomer {
   readonly transport: Transport;
   readonly random: Random;
   readonly endpoint: Endpoint;
-  /** As it is on the disk. */
+  /** This node's promises in the agreement on a genesis record, as they are on the disk. */
   acceptor: AcceptorState;
   /** The write of the next acceptor state; it never rejects. */
   storing: Promise<void> | undefined;
   /** Why that write failed. */
   failure: Error | undefined;
-  /** False once it knows that a cluster exists: it helps to form no other. */
+  /** False once this node knows that a cluster exists: it then helps to form no other. */
   mayFound: boolean;
   /** The record that a quorum has accepted. */
   chosen: SystemState | undefined;
@@ -43,10 +43,11 @@ export interface Newcomer {
   readonly hints: Set<Endpoint>;
   /** The nodes that answered in the last round. */
   reached: ReadonlyMap<NodeId, Endpoint>;
-  /** The nodes that could form a cluster, and when this one proposes it unless they change. */
+  /** The nodes that could form a cluster, and when this node proposes that cluster unless the nodes change. */
   candidates: { readonly names: string; readonly dueMs: number } | undefined;
 }
 
+/** Answers a direct request, after storing any promise that it makes. */
 export async function answerAsNewcomer(
   newcomer: Newcomer,
   question: Question,
@@ -71,7 +72,7 @@ export async function answerAsNewcomer(
   };
 }
 
-/** To refuse is always safe, so nothing queues behind a write. */
+/** The state after granting a request; undefined to refuse it. A refusal is always safe, so no request queues behind a write. */
 function nextAcceptor(newcomer: Newcomer, question: Question): AcceptorState | undefined {
   const { acceptor, mayFound, storing, failure } = newcomer;
   if (!mayFound || storing !== undefined || failure !== undefined) return undefined;
@@ -101,7 +102,7 @@ export function writeAcceptor(wal: Wal, nodeId: NodeId, acceptor: AcceptorState)
   return wal.write({ writes: [], meta, sync: true });
 }
 
-/** Keeps at most `memberCountMax`. */
+/** Remembers an endpoint for the next round, unless there are `memberCountMax` already. */
 export function noteHint(hints: Set<Endpoint>, endpoint: Endpoint): void {
   if (hints.size < memberCountMax) hints.add(endpoint);
 }
@@ -109,7 +110,7 @@ export function noteHint(hints: Set<Endpoint>, endpoint: Endpoint): void {
 /** Questions that are under way at a time. */
 const questionsMax = 16;
 
-/** What each endpoint answers, in their order. */
+/** Sends a request to each endpoint. @returns the answers, in the order of the endpoints */
 export async function askAll(
   { transport }: Newcomer,
   endpoints: readonly Endpoint[],

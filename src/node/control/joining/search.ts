@@ -9,11 +9,11 @@ import { chosenGenesis, type Genesis } from '../../shared/formats/genesis-record
 import type { Heard } from '../gossip/direct-requests.ts';
 import { askAll, type Newcomer, noteHint } from './newcomer.ts';
 
-/** Where a round begins. */
+/** The endpoints at which a round of the search begins. */
 export interface Leads {
-  /** By `join` and discovery. */
+  /** From the option `join` and from discovery. */
   readonly listed: readonly Endpoint[];
-  /** By the answers that counted in the last round. Each round replaces them. */
+  /** From the answers that counted in the last round. Each round replaces these endpoints. */
   readonly named: Set<Endpoint>;
 }
 
@@ -53,7 +53,7 @@ export async function lookUpAll(
   };
 }
 
-/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. They may have met through one that it lacks. */
+/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met through one that the cluster does not include. */
 export function isFoundedTogether({ record }: Genesis): boolean {
   return record.version > 0 && record.members.length > 1;
 }
@@ -62,7 +62,7 @@ function knownRecord({ chosen, acceptor }: Newcomer): SystemState | undefined {
   return chosen ?? acceptor.accepted?.record;
 }
 
-/** Leaves out this node itself, also under another name of its address. */
+/** Asks each endpoint once. The result leaves out this node itself, also under another name of its address. */
 async function askOthers(
   newcomer: Newcomer,
   candidates: readonly Endpoint[],
