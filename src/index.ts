@@ -13,13 +13,6 @@ export {
   type CrashReportFailure as EvidenceFailure,
   parseCrashReport as parseEvidence,
 } from './node/replica/crash-reports/crash-report-file.ts';
-export {
-  type BackupLog,
-  type BackupManifest,
-  type BackupPartition,
-  type BackupState,
-  backupFailure,
-} from './node/services/backup/format.ts';
 export { findingsMetric } from './node/services/metrics/collecting.ts';
 export { hashOfKey } from './node/services/routing/route.ts';
 export type {
@@ -112,6 +105,13 @@ export type {
   UpgradeStatus,
   WayBack,
 } from './node/shared/api/upgrade.ts';
+export {
+  type BackupLog,
+  type BackupManifest,
+  type BackupPartition,
+  type BackupState,
+  backupFailure,
+} from './node/shared/formats/backup.ts';
 export { saveBackup } from './offline/backup/directory.ts';
 export {
   type RestoreOptions,

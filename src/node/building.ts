@@ -12,7 +12,6 @@ import { encodeStarts, nextStart, storedStarts } from './control/gossip/starts.t
 import { findStarts } from './control/gossip/untimed-starts.ts';
 import type { FirstState } from './control/joining/first-state.ts';
 import { storedPartitions } from './control/joining/first-state.ts';
-import { noteRetired } from './control/map/adoption.ts';
 import { followMap } from './control/map/committing.ts';
 import { newControl } from './control/state/context.ts';
 import { applySystemEntry, proposeGenesis } from './control/system-machine.ts';
@@ -30,6 +29,7 @@ import { stopPartition } from './replica/failure.ts';
 import { handleDurable } from './replica/loop/durable.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';
+import { noteRetired } from './replica/ranges/dropping.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
 import type { Replicas } from './replica/state/context.ts';
 import { newReplicas } from './replica/state/context.ts';
@@ -174,7 +174,7 @@ export async function buildHost(
   answerTopics(peers, control, controlTopics);
   answerTopics(peers, services, serviceTopics);
   for (const { partition } of stored) openStored(host, partition, trace);
-  noteRetired(host.control);
+  noteRetired(host.replicas);
   return host;
 }
 

@@ -7,9 +7,8 @@ import { isClusterRecovered } from '../base/recovered.ts';
 import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
 import type { PeerMessage } from '../raft/types.ts';
 import { lookUp } from './control/gossip/lookups.ts';
-import { handleGenesis } from './control/gossip/receiving.ts';
+import { handleGenesis, rejectForgetful } from './control/gossip/receiving.ts';
 import { isUnheard, sendGenesis } from './control/gossip/sending.ts';
-import { noteDenial } from './control/members/denials.ts';
 import { noteFrameTime } from './control/time/frames.ts';
 import type { Host } from './host.ts';
 import { handleCall } from './peers/answering.ts';
@@ -18,6 +17,7 @@ import { noteHeard, tryNoteConnected } from './peers/contact.ts';
 import { isConnected } from './peers/table.ts';
 import { noteLeaderPosition } from './replica/lag/lagging.ts';
 import { releasePeer } from './replica/loop/lost-peers.ts';
+import { showsLostLog } from './replica/membership/denials.ts';
 import {
   handlePropose,
   handleProposeResponse,
@@ -146,7 +146,7 @@ function receiveMessage(
     noteCandidate(host.replicas, partition, message.from);
     if (tryOutbid(host.replicas, partition, message)) return;
   }
-  noteDenial(host.control, partition, from, message);
+  if (showsLostLog(host.replicas, partition, from, message)) rejectForgetful(host.control, from);
   const taken =
     message.type === 'appendEntries'
       ? screenAppend(host.replicas, partition, from, message)

@@ -12,7 +12,7 @@ import {
   encodeCrashReport,
   parseCrashReport,
 } from '../../src/node/replica/crash-reports/crash-report-file.ts';
-import { decodeFailure, decodeManifest } from '../../src/node/services/backup/format.ts';
+import { decodeFailure, decodeManifest } from '../../src/node/shared/formats/backup.ts';
 import {
   decodeGenesis,
   encodeGenesis,

@@ -41,7 +41,7 @@ import {
   FrameKind,
   frameOf,
   framesOf,
-} from '../../src/node/services/backup/format.ts';
+} from '../../src/node/shared/formats/backup.ts';
 import {
   decodeGenesis,
   encodeGenesis,
@@ -432,7 +432,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-manifest',
-    covers: ['node/services/backup/format.ts#decodeManifest'],
+    covers: ['node/shared/formats/backup.ts#decodeManifest'],
     form: 'json',
     samples: [encodeManifest(manifest)],
     reseal: sealManifest,
@@ -461,7 +461,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-failure',
-    covers: ['node/services/backup/format.ts#decodeFailure'],
+    covers: ['node/shared/formats/backup.ts#decodeFailure'],
     form: 'json',
     samples: [backupFailure(decodeFailure(new Uint8Array(0))).subarray(5)],
     decode: decodeFailure,

@@ -5,7 +5,7 @@ import { readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { FrameKind, frameOf } from '../../src/node/services/backup/format.ts';
+import { FrameKind, frameOf } from '../../src/node/shared/formats/backup.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {

@@ -350,7 +350,7 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'comparison',
     isCompared: true,
     seed: 11,
-    places: [{ function: 'replaceState', beside: 'copyState', change: { without: 'catch' } }],
+    places: [{ function: 'replaceState', beside: 'storeCopy', change: { without: 'catch' } }],
   },
   {
     id: 'rebuild-not-stored',
@@ -359,7 +359,7 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'comparison',
     isCompared: true,
     seed: 2,
-    places: [{ function: 'replaceState', beside: 'copyState', change: { without: 'useSnapshot' } }],
+    places: [{ function: 'replaceState', beside: 'storeCopy', change: { without: 'useSnapshot' } }],
   },
   {
     id: 'rebuild-from-old-snapshot',

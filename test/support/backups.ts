@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { BackupManifest } from '../../src/node/services/backup/format.ts';
+import type { BackupManifest } from '../../src/node/shared/formats/backup.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
 import { type RestoreResult, restoreBackup } from '../../src/offline/backup/restore.ts';
 import type { Wal } from '../../src/ports/wal.ts';

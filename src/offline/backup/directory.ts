@@ -18,7 +18,7 @@ import {
   framesOf,
   isFileName,
   manifestBytesMax,
-} from '../../node/services/backup/format.ts';
+} from '../../node/shared/formats/backup.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
 
 const manifestName = 'manifest.json';

@@ -13,6 +13,7 @@ import {
   genesisState,
   type SystemState,
 } from '../../cluster/system-state.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import {
   type BackupLog,
   type BackupPartition,
@@ -20,8 +21,7 @@ import {
   type ByteSource,
   bytesOf,
   corruptBackup,
-} from '../../node/services/backup/format.ts';
-import type { NodeOptions } from '../../node/shared/api/options.ts';
+} from '../../node/shared/formats/backup.ts';
 import {
   checkAttempt,
   type Gaps,

@@ -3,10 +3,11 @@
 
 import { encode } from '../../../base/codec.ts';
 import { mapCodec } from '../../../cluster/map-format.ts';
-import { isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import { endPauses } from '../../peers/retry.ts';
 import { expectLeader } from '../../replica/leadership/leader-calls.ts';
 import { addPartition, nobody } from '../../replica/ranges/adding.ts';
+import { noteRetired } from '../../replica/ranges/dropping.ts';
 import { campaignEagerly } from '../../replica/ranges/first-leader.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
@@ -39,18 +40,10 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     } = partition.raft;
     if (voters[partitionId % voters.length] === id) campaignEagerly(control.replicas, partition);
   }
-  noteRetired(control);
+  noteRetired(control.replicas);
   // Nodes without a replica of partition 0 should not route by the old map for long.
   if (isLeading(control.replicas, partitionOf(control.replicas, 0))) tellPeers(control);
   endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   control.events.emit('partitionsChanged', { version });
-}
-
-/** Finds the partitions that have left the map; `ranges/releasing.ts` drops them. */
-export function noteRetired(control: Control): void {
-  for (const partition of control.replicas.partitions.values()) {
-    if (isRetired(control.cluster.map, partition.id))
-      control.replicas.ranges.retired.add(partition);
-  }
 }

@@ -23,7 +23,8 @@ import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
 /** Begins to drive the changes that this node does not drive yet. */
 export function driveChanges(control: Control): void {
   for (const { version } of control.cluster.map.changes) {
-    if (isDriver(control) && !control.mapWork.driven.has(version)) void drive(control, version);
+    if (isDriver(control) && !control.partitionWork.driven.has(version))
+      void drive(control, version);
   }
 }
 
@@ -39,7 +40,7 @@ const silentAttemptsMax = 8;
 
 /** Never rejects. It ends with the change, or with this node's leadership. */
 async function drive(control: Control, version: number): Promise<void> {
-  control.mapWork.driven.set(version, undefined);
+  control.partitionWork.driven.set(version, undefined);
   let failures = 0;
   for (
     let change = changeAt(control.cluster.map, version);
@@ -53,11 +54,11 @@ async function drive(control: Control, version: number): Promise<void> {
       const outcome = await runPhase(operation, change, failures >= silentAttemptsMax);
       await commitMap(control, { kind: outcome, version, phase }, operation.limits);
       failures = 0;
-      control.mapWork.driven.set(version, undefined);
+      control.partitionWork.driven.set(version, undefined);
       if (phase === 'settling') control.observe({ level: 'info', name: 'range-moved', fields });
       if (outcome === 'cancel') control.observe({ level: 'warn', name: 'merge-cancelled', fields });
     } catch (error) {
-      if (failures >= silentAttemptsMax) control.mapWork.driven.set(version, reasonOf(error));
+      if (failures >= silentAttemptsMax) control.partitionWork.driven.set(version, reasonOf(error));
       if (failures === silentAttemptsMax) {
         const level = isKommanderError(error) ? 'warn' : 'error';
         control.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
@@ -65,7 +66,7 @@ async function drive(control: Control, version: number): Promise<void> {
       await backOff(control.peers, backgroundOperation(control).limits, failures++);
     }
   }
-  control.mapWork.driven.delete(version);
+  control.partitionWork.driven.delete(version);
 }
 
 async function runPhase(

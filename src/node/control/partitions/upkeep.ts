@@ -2,6 +2,7 @@
 // no longer needs goes.
 
 import { connectedPeers } from '../../peers/table.ts';
+import { dropRetired } from '../../replica/ranges/dropping.ts';
 import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
 import { stopStrandedLenders } from '../../replica/ranges/loans.ts';
 import { storeRanges } from '../../replica/ranges/storing.ts';
@@ -9,7 +10,7 @@ import { sendGenesis } from '../gossip/sending.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import { driveChanges } from './driving.ts';
-import { dropRetired, releaseStrays } from './releasing.ts';
+import { examineStrays } from './strays.ts';
 
 /** Called at every tick. */
 export function tickMap(control: Control): void {
@@ -19,12 +20,12 @@ export function tickMap(control: Control): void {
   else followMap(control);
   repeatCampaigns(control.replicas);
   driveChanges(control);
-  dropRetired(control);
+  dropRetired(control.replicas);
   storeRanges(control.replicas, isRound);
   if (!isRound) return;
   repeatVersion(control);
   stopStrandedLenders(control.replicas);
-  releaseStrays(control);
+  examineStrays(control);
 }
 
 function repeatVersion(control: Control): void {

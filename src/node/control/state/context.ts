@@ -10,6 +10,7 @@ import type { Cluster, Shared } from '../../shared/context.ts';
 import { nowMs } from '../../shared/context.ts';
 import { type BalanceWork, newBalanceWork } from './balance.ts';
 import { type MapWork, newMapWork } from './map.ts';
+import { newPartitionWork, type PartitionWork } from './partitions.ts';
 import { newRosterWork, type RosterWork } from './roster.ts';
 import { type ClockComparison, newClockComparison } from './time.ts';
 
@@ -24,6 +25,7 @@ export interface Control extends Shared {
   readonly rosterWork: RosterWork;
   readonly mapWork: MapWork;
   readonly clocks: ClockComparison;
+  readonly partitionWork: PartitionWork;
   readonly balance: BalanceWork;
   endpoint: Endpoint;
   /** The last report of discovery. */
@@ -46,6 +48,7 @@ export function newControl(
     rosterWork: newRosterWork(),
     mapWork: newMapWork(),
     clocks: newClockComparison(nowMs(shared)),
+    partitionWork: newPartitionWork(),
     balance: newBalanceWork(),
     endpoint: shared.settings.listen,
     discovered: [],

@@ -99,7 +99,7 @@ function needsTimer(replicas: Replicas, partition: Partition): boolean {
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
-  // Without a replica: it must stop looking led, and `ranges/releasing.ts` must find what it can free.
+  // Without a replica: it must stop looking led, and `control/partitions/strays.ts` must find it.
   if (hearsLeader(replicas, { raft })) return true;
   return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;
 }

@@ -196,3 +196,8 @@ export async function discarded(replicas: Replicas, removal: Promise<void>): Pro
 export function isStoreFailure(error: unknown): error is KommanderError {
   return isKommanderError(error, 'DISK_FULL') || isKommanderError(error, 'WAL_FAILED');
 }
+
+/** Lets the next sweep remove the latest snapshot of a replica whose state is dropped. */
+export function forgetLatest({ snapshots }: Partition): void {
+  snapshots.latest = undefined;
+}

@@ -150,27 +150,16 @@ export function countSession({ sessionCounts }: Ledger, session: string, change:
   else sessionCounts.set(owner, count);
 }
 
-/** One of the sessions that a node lends to writes with `retry`. */
-export interface OwnSession {
-  readonly session: string;
-  sequence: number;
-}
-
 /** Of the whole node. */
 export interface LedgerWork {
   /** The partitions whose ledger has something that will expire. */
   readonly expiring: Set<PartitionId>;
-  /** By partition: as many as it has had writes at a time. */
-  readonly idleSessions: WeakMap<object, OwnSession[]>;
-  sessionCount: number;
   readonly sightings: WeakMap<Ticket, TicketSighting>;
 }
 
 export function newLedgerWork(): LedgerWork {
   return {
     expiring: new Set(),
-    idleSessions: new WeakMap(),
-    sessionCount: 0,
     sightings: new WeakMap(),
   };
 }

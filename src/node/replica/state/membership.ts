@@ -33,7 +33,7 @@ export interface Membership {
   settling:
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
-  /** How often in a row each peer denied what it had acknowledged to this leader, and when last. @owner control/members */
+  /** How often in a row each peer denied what it had acknowledged to this leader, and when last. */
   readonly denials: LazyMap<NodeId, { readonly count: number; readonly tick: number }>;
 }
 

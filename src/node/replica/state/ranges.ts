@@ -28,8 +28,6 @@ export interface Ranging {
     | undefined;
   /** Earliest tick at which it asks for a snapshot again. */
   askAtTick: number;
-  /** Election timeouts for which it has looked as if it had been removed. */
-  strayRounds: number;
 }
 
 export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
@@ -42,7 +40,6 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
     fenceIndex: 0,
     held: undefined,
     askAtTick: 0,
-    strayRounds: 0,
   };
 }
 

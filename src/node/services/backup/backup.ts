@@ -8,19 +8,19 @@ import { encodeSystemState } from '../../../cluster/system-state.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nextTurn } from '../../replica/turns.ts';
 import { isHostStopped } from '../../shared/context.ts';
-import { gapsOf } from '../../shared/formats/gaps.ts';
-import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
-import { machinePart } from '../../shared/formats/snapshot-descriptor.ts';
-import type { HeldCopy } from '../state/backup.ts';
-import type { Services } from '../state/context.ts';
-import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 import {
   type BackupPartition,
   backupFileName,
   encodeManifest,
   FrameKind,
   frameOf,
-} from './format.ts';
+} from '../../shared/formats/backup.ts';
+import { gapsOf } from '../../shared/formats/gaps.ts';
+import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import { machinePart } from '../../shared/formats/snapshot-descriptor.ts';
+import type { HeldCopy } from '../state/backup.ts';
+import type { Services } from '../state/context.ts';
+import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 
 type Copy = Omit<HeldCopy, 'release'>;
 

@@ -10,7 +10,6 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
 import { retry, whenMoved } from '../../peers/retry.ts';
-import { restoreApplied } from '../../replica/apply/applier.ts';
 import { checkServing, notOffered } from '../../replica/calls/requests.ts';
 import { replicaNodes } from '../../replica/comparison/verdicts.ts';
 import { handLeadershipOver } from '../../replica/leadership/handing-over.ts';
@@ -18,21 +17,15 @@ import { addPause, cancelPause } from '../../replica/pauses.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { isLending } from '../../replica/ranges/loans.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import { useSnapshot } from '../../replica/snapshots/snapshots.ts';
-import { discarded, holdSnapshot, releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import type { CopiedState } from '../../replica/snapshots/replacing.ts';
+import { replaceState, storeCopy } from '../../replica/snapshots/replacing.ts';
+import { releaseSnapshot } from '../../replica/snapshots/stored.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { checkpointProposal } from '../../replica/state/proposals.ts';
-import { enqueueCommit } from '../../replica/storage/queue.ts';
 import type { CommitResult } from '../../shared/api/calls.ts';
 import type { Comparison, RebuildOptions } from '../../shared/api/comparison.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
-import {
-  encodeDescriptor,
-  rebuiltName,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { takeRequestId } from '../../shared/lifecycle.ts';
 import { waited } from '../../shared/wait.ts';
 import { holdThere } from '../backup/remote-copies.ts';
 import type { Services } from '../state/context.ts';
@@ -40,6 +33,7 @@ import { verifyOne } from './verifying.ts';
 
 /** The default time: the state may have many gigabytes. */
 const rebuildMsMax = 600_000;
+
 interface RebuildRequest {
   readonly partitionId: PartitionId;
   readonly from: NodeId;
@@ -54,12 +48,6 @@ interface Work {
   readonly from: NodeId;
   /** Aborts when the time is over. */
   readonly signal: AbortSignal;
-}
-
-/** A snapshot of the trusted replica in this node's store. It is held. */
-interface Copy extends SnapshotDescriptor {
-  readonly index: LogIndex;
-  readonly term: number;
 }
 
 /** `rebuild` of a node. */
@@ -178,7 +166,7 @@ async function rebuildHere(work: Work): Promise<LogIndex> {
     const copy = await copyState(work);
     copiedIndex = copy.index;
     // The second pause is in place before the first one ends.
-    replacing = pausedAt(work, copy.index, () => replaceState(work, copy)).finally(() =>
+    replacing = pausedAt(work, copy.index, () => installCopy(work, copy)).finally(() =>
       releaseSnapshot(services.replicas, partition, copy.stored?.name),
     );
   });
@@ -217,7 +205,7 @@ function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promis
     .then(() => using);
 }
 
-async function copyState({ services, partition, from, signal }: Work): Promise<Copy> {
+async function copyState({ services, partition, from, signal }: Work): Promise<CopiedState> {
   const { id: partitionId, applying, ranging } = partition;
   const wanted = {
     partitionId,
@@ -231,43 +219,23 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
   try {
     const { facts } = held;
     if (facts.kind !== 'state') throw notOffered(partitionId, 'rebuilds', 'snapshot');
-    const name = rebuiltName(partitionId, facts, takeRequestId(services.node));
-    const writer = await services.replicas.wal.snapshots.create(name);
-    try {
-      for await (const { bytes } of held.pieces(0)) await writer.append(bytes);
-      const stored = { name, ...(await writer.finish()) };
-      partition.snapshots.names.add(name);
-      holdSnapshot(partition, name);
-      return { ...facts, stored, clock: facts.timestamp, range: ranging.applied };
-    } catch (error) {
-      await discarded(services.replicas, writer.discard());
-      throw error;
-    }
+    const copy = { ...facts, stored: undefined, clock: facts.timestamp, range: ranging.applied };
+    return await storeCopy(services.replicas, partition, copy, held.pieces(0));
   } finally {
     held.release();
   }
 }
 
-/** The base is durable before the old state is dropped, so a crash leaves one of the two states whole. */
-async function replaceState(work: Work, copy: Copy): Promise<void> {
+async function installCopy(work: Work, copy: CopiedState): Promise<void> {
   const { services, partition, from } = work;
-  const { index, term } = copy;
   await partition.snapshots.taking;
   checkRebuildable(services, partition, from);
   checkFollowing(work);
   if (partition.ranging.applied.version !== copy.range?.version)
     throw busy(partition, 'it was split or merged meanwhile');
-  if (index < Math.max(partition.raft.log.compactedIndex, partition.storage.baseIndex))
+  if (copy.index < Math.max(partition.raft.log.compactedIndex, partition.storage.baseIndex))
     throw busy(partition, 'a snapshot has replaced its log meanwhile');
-  const { confState } = partition.raft;
-  const snapshot = { index, term, confState, data: encodeDescriptor(copy) };
-  useSnapshot(services.replicas, partition, snapshot);
-  await enqueueCommit(services.replicas, partition);
-  holdSnapshot(partition, copy.stored?.name);
-  await restoreApplied(services.replicas, partition, snapshot).catch((error: unknown) => {
-    services.replicas.loop.stopPartition(partition, error);
-    throw error;
-  });
+  await replaceState(services.replicas, partition, copy);
 }
 
 function busy({ id: partitionId }: Partition, reason: string): KommanderError {

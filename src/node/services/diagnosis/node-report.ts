@@ -111,7 +111,7 @@ function rangeChangeReports(services: Services): RangeChangeReport[] {
     const known = services.history.changes.get(version);
     const isKnown = known?.phase === phase;
     const phaseMs = isKnown ? msSince(services, known.sinceMs) : 0;
-    const problem = isKnown ? services.control.mapWork.driven.get(version) : undefined;
+    const problem = isKnown ? services.control.partitionWork.driven.get(version) : undefined;
     return { kind, sourceId, targetId, phase, phaseMs, problem };
   });
 }

@@ -11,7 +11,7 @@ import { dropped } from '../../replica/proposals/errors.ts';
 import type { Write } from '../../replica/proposals/write.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
-import { keyPrefix, type OwnSession } from '../../replica/state/ledger.ts';
+import { keyPrefix } from '../../replica/state/ledger.ts';
 import type { RoutedCommit } from '../../shared/api/routing.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { LedgerRequest, WriteId } from '../../shared/formats/ledger-entries.ts';
@@ -19,6 +19,7 @@ import { typeText } from '../../shared/formats/payload.ts';
 import type { Probe } from '../../shared/state/telemetry.ts';
 import { probed } from '../../shared/telemetry/probes.ts';
 import type { Services } from '../state/context.ts';
+import type { OwnSession } from '../state/sessions.ts';
 import { commitOf, type Destination, Submission } from './retrying.ts';
 
 /** @throws as `replicate` */
@@ -54,15 +55,15 @@ export async function writeOnce(
 /** Each partition has its own, or every session would come to have a receipt in every partition. */
 function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] {
   const partition = partitionOf(services.replicas, partitionId);
-  const known = services.replicas.ledgerWork.idleSessions.get(partition);
+  const known = services.sessions.idle.get(partition);
   if (known !== undefined) return known;
   const idle: OwnSession[] = [];
-  services.replicas.ledgerWork.idleSessions.set(partition, idle);
+  services.sessions.idle.set(partition, idle);
   return idle;
 }
 
 function newSession(services: Services): OwnSession {
-  const number = services.replicas.ledgerWork.sessionCount++;
+  const number = services.sessions.count++;
   const parts = [
     ownReplicaId(services.peers),
     services.node.startedAt.toString(36),

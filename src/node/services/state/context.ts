@@ -7,6 +7,7 @@ import type { Replicas } from '../../replica/state/context.ts';
 import { nowMs, type Shared } from '../../shared/context.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
+import type { OwnSessions } from './sessions.ts';
 
 export interface Services extends Shared {
   readonly peers: Peers;
@@ -14,6 +15,7 @@ export interface Services extends Shared {
   readonly control: Control;
   readonly history: History;
   readonly backups: Backups;
+  readonly sessions: OwnSessions;
   /** The partitions whose replica on this node is being rebuilt. @owner services/comparison */
   readonly rebuilding: Set<PartitionId>;
 }
@@ -27,6 +29,7 @@ export function newServices(shared: Shared, control: Control): Services {
     control,
     history: newHistory(nowMs(shared)),
     backups: newBackups(),
+    sessions: { idle: new WeakMap(), count: 0 },
     rebuilding: new Set(),
   };
 }

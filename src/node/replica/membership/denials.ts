@@ -4,9 +4,8 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { type PeerMessage, Role } from '../../../raft/types.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import { rejectForgetful } from '../gossip/receiving.ts';
-import type { Control } from '../state/context.ts';
+import type { Shared } from '../../shared/context.ts';
+import type { Partition } from '../state/partition.ts';
 
 /**
  * Ticks with a denial, and no acknowledgement between them, until the replica is taken for one that has forgotten. Late
@@ -14,31 +13,31 @@ import type { Control } from '../state/context.ts';
  */
 const denialsMax = 8;
 
-/** Called for each message of a peer before the core handles it. */
-export function noteDenial(
-  control: Control,
+/** Counts denials, and returns whether the peer has forgotten entries. Called for each message of a peer before the core handles it. */
+export function showsLostLog(
+  shared: Shared,
   { raft, membership: { denials } }: Partition,
   from: NodeId,
   message: PeerMessage,
-): void {
-  if (message.type !== 'appendEntriesResponse') return;
+): boolean {
+  if (message.type !== 'appendEntriesResponse') return false;
   if (!message.rejected) {
     if (denials.size > 0) denials.delete(from);
-    return;
+    return false;
   }
   const progress = raft.progress.get(message.from);
   if (raft.role !== Role.leader || message.term !== raft.currentTerm || progress === undefined)
-    return;
+    return false;
   const isDenial =
     progress.state === 'probe' &&
     progress.nextIndex === message.index + 1 &&
     progress.matchIndex === message.index;
-  if (!isDenial) return;
+  if (!isDenial) return false;
   const last = denials.get(from);
-  if (last?.tick === control.node.tickCount) return;
+  if (last?.tick === shared.node.tickCount) return false;
   const count = (last?.count ?? 0) + 1;
-  denials.set(from, { count, tick: control.node.tickCount });
-  if (count < denialsMax) return;
+  denials.set(from, { count, tick: shared.node.tickCount });
+  if (count < denialsMax) return false;
   denials.delete(from);
-  rejectForgetful(control, from);
+  return true;
 }

@@ -21,8 +21,8 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import { type Gaps, gapsMax } from '../../shared/formats/gaps.ts';
-import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
+import { type Gaps, gapsMax } from './gaps.ts';
+import type { SnapshotPart } from './snapshot-descriptor.ts';
 
 /** The copy of one partition: its position in the log, and the file that contains it. */
 interface BackupPlace {

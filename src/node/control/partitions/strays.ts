@@ -1,0 +1,125 @@
+// Finds stray replicas: those that were removed from their partition, whether or not they have heard of it. The leader must confirm
+// the removal before `replica/ranges/dropping.ts` frees the data.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
+import { lastTerm } from '../../../raft/log.ts';
+import { earlierMember } from '../../peers/features.ts';
+import { observeMassEvent } from '../../replica/mass-events.ts';
+import { noteRemoved } from '../../replica/membership/changes.ts';
+import { dismissCallers, emptyReplica, isAtRest } from '../../replica/ranges/dropping.ts';
+import { isLending } from '../../replica/ranges/loans.ts';
+import { hearsLeader } from '../../replica/replicas.ts';
+import type { MissedRemoval } from '../../replica/state/membership.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import { guard } from '../../replica/turns.ts';
+import { refreshMap } from '../map/committing.ts';
+import type { Found } from '../members/finding.ts';
+import { findMembers } from '../members/finding.ts';
+import type { Operation } from '../operation.ts';
+import { backgroundOperation, pause, roundTripLimits } from '../operation.ts';
+import type { Control } from '../state/context.ts';
+
+/** Replicas whose leaders are asked at a time. */
+const doubtedMax = 16;
+/** Election timeouts before that. A replica without a leader usually gets one by itself. */
+const strayRoundsMin = 2;
+
+/** Asks the leaders of the replicas that have looked stray for longest. Called once per election timeout. */
+export function examineStrays(control: Control): void {
+  const { doubted, strayRounds } = control.partitionWork;
+  const roundsOf = (partition: Partition): number => strayRounds.get(partition) ?? 0;
+  const due: Partition[] = [];
+  // A partition that is not watched has no data here, or sleeps, which only a member with a leader does.
+  for (const partition of control.replicas.turns.watched) {
+    if (isStray(control, partition)) strayRounds.set(partition, roundsOf(partition) + 1);
+    else strayRounds.delete(partition);
+    if (roundsOf(partition) >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
+  }
+  due.sort((a, b) => roundsOf(b) - roundsOf(a));
+  for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(control, partition);
+}
+
+/** Whether this node has a replica that leads, or hears from a leader. */
+function isLed(control: Control, partition: Partition): boolean {
+  return hasReplica(partition) && hearsLeader(control.replicas, partition);
+}
+
+function isStray(control: Control, partition: Partition): boolean {
+  const { id, raft, ranging } = partition;
+  if (isLed(control, partition) || (id !== 0 && !control.cluster.map.entries.has(id))) return false;
+  if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
+  if (mayEmpty(control, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
+  return hasReplica(partition) && earlierMember(control.peers) === undefined;
+}
+
+function mayEmpty({ cluster: { map } }: Control, { id, machine }: Partition): boolean {
+  // Without snapshots, nothing could bring it back.
+  if (id === 0 || machine?.snapshot === undefined) return false;
+  // Earlier releases could not bring an emptied replica back. A restored cluster may balance at version 0.
+  return map.version > 0 || map.policy.isBalancing === true;
+}
+
+/** Never rejects: without an answer, the replica stays and is examined again. */
+async function examine(control: Control, partition: Partition): Promise<void> {
+  const { log } = partition.raft;
+  const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
+  control.partitionWork.doubted.add(partition);
+  try {
+    const operation = {
+      control,
+      limits: roundTripLimits(backgroundOperation(control)),
+      isChanging: false,
+    };
+    const found = await findRemoval(operation, partition);
+    if (found === undefined) return;
+    // An unfinished split or merge may count on this replica's state.
+    await refreshMap(control, operation.limits);
+    if (
+      isRetired(control.cluster.map, partition.id) ||
+      changeOf(control.cluster.map, partition.id) !== undefined
+    )
+      return;
+    if (isLending(control.replicas, partition) || control.node.state !== 'running') return;
+    // If its log has grown, it was added again.
+    if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
+    if (!mayEmpty(control, partition)) noteMissedRemoval(control, partition, found, end);
+    else if (isAtRest(partition))
+      guard(control.replicas, partition, () => emptyReplica(control.replicas, partition));
+  } catch (error) {
+    if (!isKommanderError(error)) control.replicas.loop.stopPartition(partition, error);
+  } finally {
+    control.partitionWork.strayRounds.delete(partition);
+    control.partitionWork.doubted.delete(partition);
+  }
+}
+
+/** The members, if this node is not among them, and a quorum of them has stored that. */
+async function findRemoval(operation: Operation, partition: Partition): Promise<Found | undefined> {
+  // Settling takes an entry, so the first question does without.
+  for (let settles = false; ; settles = true) {
+    const found = await findMembers(operation, partition, { settles });
+    const { voters, learners, isJoint, isSettled } = found;
+    if (isJoint || [...voters, ...learners].includes(operation.control.settings.nodeId))
+      return undefined;
+    if (isSettled) return found;
+    if (settles) await pause(operation, partition, 'the members are not settled');
+  }
+}
+
+/**
+ * For a replica that keeps its data. Its core keeps the former members too: if it is added again, it applies the changes that it
+ * has missed to those.
+ */
+function noteMissedRemoval(
+  control: Control,
+  partition: Partition,
+  { voters, learners }: Found,
+  end: Omit<MissedRemoval, 'members'>,
+): void {
+  const members = [...voters, ...learners];
+  noteRemoved(partition, { ...end, members });
+  const fields = { partitionId: partition.id, members };
+  observeMassEvent(control.replicas, { level: 'info', name: 'replica-found-removed', fields });
+  dismissCallers(control.replicas, partition);
+}

@@ -1,0 +1,16 @@
+// What a node keeps to drive splits and merges, and to find the replicas that it no longer needs.
+
+import type { Partition } from '../../replica/state/partition.ts';
+
+export interface PartitionWork {
+  /** The versions of the splits and merges that this node is driving, each with the reason why it does not advance. */
+  readonly driven: Map<number, string | undefined>;
+  /** For how many election timeouts in a row each replica has looked as if it had been removed. */
+  readonly strayRounds: WeakMap<Partition, number>;
+  /** Replicas whose leaders are being asked whether they are still members. */
+  readonly doubted: Set<Partition>;
+}
+
+export function newPartitionWork(): PartitionWork {
+  return { driven: new Map(), strayRounds: new WeakMap(), doubted: new Set() };
+}
