@@ -85,6 +85,21 @@ export const noWalStats: WalStats = {
   bytesWritten: 0,
 };
 
+/** The statistics after a batch of `byteLength` bytes. */
+export function statsAfter(
+  stats: WalStats,
+  { writes, sync }: WalBatch,
+  byteLength: number,
+): WalStats {
+  const entryCount = writes.reduce((sum, { entries }) => sum + entries.length, 0);
+  return {
+    writeCount: stats.writeCount + 1,
+    syncCount: stats.syncCount + (sync ? 1 : 0),
+    entryCount: stats.entryCount + entryCount,
+    bytesWritten: stats.bytesWritten + byteLength,
+  };
+}
+
 /** The disk of a store. */
 export interface DiskSpace {
   /** What this process may still write. */

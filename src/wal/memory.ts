@@ -9,12 +9,13 @@ import {
   type PartitionWrite,
   type ReadRange,
   type StoredPartition,
+  statsAfter,
   type Wal,
   type WalBatch,
   type WalContents,
 } from '../ports/wal.ts';
 import { type Entry, payloadBytes } from '../raft/types.ts';
-import { contentBytes, statsAfter } from './engine/reserve.ts';
+import { contentBytes } from './engine/reserve.ts';
 import {
   afterBatch,
   afterWrite,

@@ -33,7 +33,12 @@ test('an address that refuses, or answers nonsense, is left for the next one', a
   t.after(() => caller.close());
   const signal = AbortSignal.timeout(10_000);
   const ask = () =>
-    caller.call({ method: 'GET', path: '/v3?a=b', signal, read: ({ text }) => JSON.parse(text) });
+    caller.call({
+      method: 'GET',
+      path: '/v3?a=b',
+      signal,
+      read: ({ text }): unknown => JSON.parse(text),
+    });
   await assert.rejects(ask(), /:\d+: answered \/v3 with 503: a learner: take another$/);
   await assert.rejects(ask(), /with JSON: <html>/);
   assert.equal(await ask(), '/below/v3?a=b');

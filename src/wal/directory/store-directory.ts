@@ -6,7 +6,7 @@ import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
 import { KommanderError } from '../../base/errors.ts';
-import { isMissing, isOutOfSpace } from '../files/files.ts';
+import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
 
 const markName = 'KOMMANDER';
@@ -109,14 +109,12 @@ function unusable(path: string, cause: unknown): KommanderError {
  * Which engine wrote the store in `path`. Writes nothing.
  *
  * @throws WAL_VERSION there is no log store, or an unfinished one
- * @throws WAL_FAILED it cannot be read
+ * @throws WAL_FAILED the directory cannot be read
  */
 export async function readStoreFormat(path: string): Promise<StoreFormat> {
-  const text = await readMark(path).catch((cause: unknown) => {
-    throw unreadable(path, cause);
-  });
-  if (text === undefined) throw wrongVersion(path, 'no log store');
-  return markedFormat(path, text);
+  const format = await readMark(path).catch((cause: unknown) => throwUnreadable(path, cause));
+  if (format === undefined) throw wrongVersion(path, 'no log store');
+  return format;
 }
 
 /**
@@ -124,33 +122,23 @@ export async function readStoreFormat(path: string): Promise<StoreFormat> {
  *
  * @throws WAL_VERSION, WAL_FAILED
  */
-export async function findStoreFormat(path: string): Promise<StoreFormat | undefined> {
-  const text = await readMark(path).catch((cause: unknown) => {
-    if (isMissing(cause)) return undefined;
-    throw unreadable(path, cause);
-  });
-  return text === undefined ? undefined : markedFormat(path, text);
+export function findStoreFormat(path: string): Promise<StoreFormat | undefined> {
+  return unlessMissing(readMark(path)).catch((cause: unknown) => throwUnreadable(path, cause));
 }
 
-async function readMark(path: string): Promise<string | undefined> {
+async function readMark(path: string): Promise<StoreFormat | undefined> {
   const names = await readdir(path);
   if (names.includes(unfinishedName)) throw unfinished(path);
-  return names.includes(markName) ? await readFile(join(path, markName), 'utf8') : undefined;
-}
-
-function unreadable(path: string, cause: unknown): KommanderError {
-  if (cause instanceof KommanderError) return cause;
-  return new KommanderError(`the directory ${path} cannot be read: ${String(cause)}`, {
-    code: 'WAL_FAILED',
-    details: { path },
-    cause,
-  });
-}
-
-function markedFormat(path: string, text: string): StoreFormat {
-  const format = formatIn(text);
+  if (!names.includes(markName)) return undefined;
+  const format = formatIn(await readFile(join(path, markName), 'utf8'));
   if (format === undefined) throw wrongVersion(path, 'an invalid file KOMMANDER');
   return format;
+}
+
+function throwUnreadable(path: string, cause: unknown): never {
+  if (cause instanceof KommanderError) throw cause;
+  const message = `the directory ${path} cannot be read: ${String(cause)}`;
+  throw new KommanderError(message, { code: 'WAL_FAILED', details: { path }, cause });
 }
 
 function formatIn(text: string): StoreFormat | undefined {

@@ -1,7 +1,7 @@
 // Which batches may use the space that an engine keeps in reserve for a full disk. Each engine decides how large its reserve is, and where to keep it.
 
 import { KommanderError } from '../../base/errors.ts';
-import type { WalBatch, WalStats } from '../../ports/wal.ts';
+import type { WalBatch } from '../../ports/wal.ts';
 import { payloadBytesOf } from '../../raft/types.ts';
 
 /** Maximum size of metadata in a batch that may use the reserve. The partition map is the largest. */
@@ -47,19 +47,4 @@ function logBytesOf(writes: WalBatch['writes']): number {
     bytes += payloadBytesOf(entries) + (base?.data?.byteLength ?? 0);
   }
   return bytes;
-}
-
-/** The statistics after a batch of `byteLength` bytes. */
-export function statsAfter(
-  stats: WalStats,
-  { writes, sync }: WalBatch,
-  byteLength: number,
-): WalStats {
-  const entryCount = writes.reduce((sum, { entries }) => sum + entries.length, 0);
-  return {
-    writeCount: stats.writeCount + 1,
-    syncCount: stats.syncCount + (sync ? 1 : 0),
-    entryCount: stats.entryCount + entryCount,
-    bytesWritten: stats.bytesWritten + byteLength,
-  };
 }

@@ -10,6 +10,7 @@ import {
   type PartitionId,
   type ReadRange,
   type StoredPartition,
+  statsAfter,
   type Wal,
   type WalBatch,
   type WalContents,
@@ -19,7 +20,6 @@ import type { Entry } from '../../raft/types.ts';
 import { removalCheck } from '../directory/removed-store.ts';
 import { isOutOfSpace, storeFailure } from '../files/files.ts';
 import { diskSpaceAt } from '../files/free-bytes.ts';
-import { statsAfter } from './reserve.ts';
 import { afterBatch } from './stored-partition.ts';
 
 /** Events of a store between two calls. */

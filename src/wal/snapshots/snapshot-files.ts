@@ -54,7 +54,9 @@ export function fileSnapshots(
 ): SnapshotStore {
   let claiming: Promise<void> | undefined;
 
-  async function claim(): Promise<void> {
+  /** Every call begins here. @param name of the snapshot that the call concerns */
+  async function claim(name?: string): Promise<void> {
+    if (name !== undefined) checkName(name);
     claiming ??= files.claim();
     try {
       await claiming;
@@ -67,8 +69,7 @@ export function fileSnapshots(
   return {
     create: (name) =>
       translated(name, async () => {
-        checkName(name);
-        await claim();
+        await claim(name);
         await files.remove(name + draftEnd);
         const file = await files.open(name + draftEnd, { create: true });
         try {
@@ -82,8 +83,7 @@ export function fileSnapshots(
       }),
     resume: (name) =>
       translated(name, async () => {
-        checkName(name);
-        await claim();
+        await claim(name);
         const file = await unlessMissing(files.open(name + draftEnd, { create: false }));
         if (file === undefined) return undefined;
         let whole: SnapshotFacts | undefined;
@@ -100,8 +100,7 @@ export function fileSnapshots(
       }),
     open: (name, expected) =>
       translated(name, async () => {
-        checkName(name);
-        await claim();
+        await claim(name);
         const opened = await unlessMissing(files.open(name + finishedEnd, { create: false }));
         if (opened === undefined) throw damaged(name, 'it is missing');
         const file = opened.byteLength <= loadedBytesMax ? await loaded(opened) : opened;
@@ -121,8 +120,7 @@ export function fileSnapshots(
       }),
     remove: (name) =>
       translated(name, async () => {
-        checkName(name);
-        await claim();
+        await claim(name);
         // The draft is removed first, because a snapshot of the same name may be started while the old file is removed.
         await files.remove(name + draftEnd);
         await files.remove(name + finishedEnd);

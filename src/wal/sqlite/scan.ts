@@ -23,13 +23,14 @@ import {
 import type { IndexedPartition } from '../engine/run-index.ts';
 import { emptyRunIndex, runOf } from '../engine/run-index.ts';
 import { partitionIdEnd } from '../engine/stored-partition.ts';
+import type { SqliteRow } from './steps.ts';
 import { blob, databaseName, type SqliteStore, sqliteCall } from './store.ts';
 
 export interface ScannedSqliteStore {
   /** Ascending by id. */
   readonly partitions: readonly IndexedPartition<'rowId'>[];
   readonly meta: ReadonlyMap<string, Uint8Array>;
-  /** Row id of the last run; 0 if there is none. */
+  /** SqliteRow id of the last run; 0 if there is none. */
   readonly lastRowId: number;
 }
 
@@ -38,8 +39,6 @@ interface SqlitePartitionScan {
   /** The last index according to the row of the partition. */
   readonly lastIndex: number;
 }
-
-type Row = Readonly<Record<string, unknown>>;
 
 const partitionsInOrder =
   'SELECT partition_id, last_index, hard_state, compaction FROM partitions ORDER BY partition_id';
@@ -77,7 +76,7 @@ export function readBatchMark({ path, database }: SqliteStore): BatchMark {
 }
 
 function scan({ database }: SqliteStore): ScannedSqliteStore {
-  const rows = (sql: string): Iterable<Row> => database.prepare(sql).iterate();
+  const rows = (sql: string): Iterable<SqliteRow> => database.prepare(sql).iterate();
   const gathered = new Map<PartitionId, SqlitePartitionScan>();
   for (const row of rows(partitionsInOrder)) {
     const partitionId = partitionIdOf(row);
@@ -96,10 +95,8 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
     const { name } = row;
     if (typeof name !== 'string') throw corrupt('metadata without a name', { file: databaseName });
     const where = { record: `metadata ${name}`, file: databaseName };
-    meta.set(
-      name,
-      decoded(where, () => decodeMeta(blob(row.value))),
-    );
+    const value = decoded(where, () => decodeMeta(blob(row.value)));
+    meta.set(name, value);
   }
   const partitions = [...gathered.values()].map(scannedPartition);
   const runBytes = database.prepare('SELECT run FROM runs WHERE id = ?');
@@ -108,7 +105,7 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
   return { partitions, meta, lastRowId };
 }
 
-function scanOfRow(partitionId: PartitionId, row: Row): SqlitePartitionScan {
+function scanOfRow(partitionId: PartitionId, row: SqliteRow): SqlitePartitionScan {
   const partition = newPartitionScan(partitionId, emptyRunIndex('rowId'));
   if (row.hard_state !== null) {
     const where = { partitionId, record: 'hard state', file: databaseName };
@@ -126,7 +123,7 @@ function scanOfRow(partitionId: PartitionId, row: Row): SqlitePartitionScan {
 /** @returns the last row id */
 function addRuns(
   gathered: ReadonlyMap<PartitionId, SqlitePartitionScan>,
-  rows: Iterable<Row>,
+  rows: Iterable<SqliteRow>,
 ): number {
   let rowId: number | undefined;
   for (const row of rows) {
@@ -168,7 +165,7 @@ function checkLastRun(
 }
 
 /** @throws WAL_CORRUPT it is not a valid partition id */
-export function partitionIdOf(row: Row): PartitionId {
+export function partitionIdOf(row: SqliteRow): PartitionId {
   const partitionId = Number(row.partition_id);
   const isId = Number.isInteger(partitionId) && partitionId >= 0 && partitionId < partitionIdEnd;
   if (!isId) throw corrupt(`partition ${partitionId}`, { file: databaseName });
@@ -186,7 +183,7 @@ function owner(
 }
 
 /** SQLite's check also compares the names of metadata and the partition ids, which have no checksum, with their indexes. */
-function checkPages(rows: Iterable<Row>): void {
+function checkPages(rows: Iterable<SqliteRow>): void {
   for (const { integrity_check: finding } of rows) {
     if (finding !== 'ok') throw corrupt(String(finding), { file: databaseName });
   }
