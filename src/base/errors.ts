@@ -553,8 +553,3 @@ export function invalidOption(option: string, what: string): KommanderError {
     details: { option },
   });
 }
-
-/** The message of whatever was thrown. */
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}

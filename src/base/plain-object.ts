@@ -1,4 +1,4 @@
-// Constructors for the objects that every write creates.
+// Constructors for the objects that every write creates, and the test for an object.
 
 /** What a constructor may set. */
 export type Unfinished<Result> = { -readonly [Key in keyof Result]: Result[Key] };
@@ -29,4 +29,9 @@ export function listOf<Item>(item: Item): readonly Item[] {
   const list = oneItem.slice() as Item[];
   list[0] = item;
   return list;
+}
+
+/** Whether `value` is an object or an array, and not `null`. */
+export function isObject(value: unknown): value is Readonly<Record<PropertyKey, unknown>> {
+  return typeof value === 'object' && value !== null;
 }

@@ -43,7 +43,8 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-function rotateLeft(value: number, bits: number): number {
+/** Rotates the 32 bits of `value`. */
+export function rotateLeft(value: number, bits: number): number {
   return (value << bits) | (value >>> (32 - bits));
 }
 

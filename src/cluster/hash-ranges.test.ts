@@ -12,7 +12,6 @@ import {
   hashEnd,
   hashOfBytes,
   hashOfKey,
-  jumpHash,
   partitionOfHash,
   partitionOfKey,
   prefixOf,
@@ -172,40 +171,6 @@ test('with prefix routing everything before the last slash decides', () => {
   assert.notEqual(partitionOfKey(ranges, 'a/b'), partitionOfKey(ranges, 'a/c'));
   assert.equal(partitionOfKey(ranges, '/b', 'prefix'), partitionOfKey(ranges, ''));
   assert.deepEqual(prefixOf(utf8Bytes('no-slash')), utf8Bytes('no-slash'));
-});
-
-test('jump hashing gives the published values', () => {
-  assert.equal(jumpHash(1n, 1), 0);
-  assert.equal(jumpHash(42n, 57), 43);
-  assert.equal(jumpHash(0xdead10ccn, 1), 0);
-  assert.equal(jumpHash(0xdead10ccn, 666), 361);
-  assert.equal(jumpHash(256n, 1_024), 520);
-});
-
-test('with one bucket more a key stays or moves to the new bucket', () => {
-  fc.assert(
-    fc.property(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), counts, (key, bucketCount) => {
-      const before = jumpHash(key, bucketCount);
-      const after = jumpHash(key, bucketCount + 1);
-      assert.ok(before >= 0 && before < bucketCount);
-      assert.ok(after === before || after === bucketCount);
-    }),
-  );
-});
-
-test('jump hashing fills its buckets evenly', () => {
-  const filled = new Array<number>(10).fill(0);
-  for (let key = 0n; key < 50_000n; key++) {
-    const bucket = jumpHash(key, 10);
-    filled[bucket] = (filled[bucket] as number) + 1;
-  }
-  for (const count of filled) assert.ok(Math.abs(count - 5_000) < 250, String(filled));
-});
-
-test('jump hashing wants at least one bucket', () => {
-  for (const count of [0, -1, 1.5, 2 ** 31]) {
-    assert.throws(() => jumpHash(1n, count), { name: 'AssertionError' }, String(count));
-  }
 });
 
 test('a text has the hash of its UTF-8 bytes, with either routing', () => {

@@ -1,10 +1,10 @@
 // Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's ranges. The hash is
-// xxHash32 with seed 0. It decides where data is stored, so it must never change. Jump consistent hashing (Lamping and
-// Veach 2014) is for applications that distribute their own data.
+// xxHash32 with seed 0. It decides where data is stored, so it must never change.
 
 import { assert, must } from '../base/assert.ts';
 import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
 import type { keyRoutings } from '../base/node-limits.ts';
+import { rotateLeft } from '../base/random.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
@@ -174,31 +174,4 @@ function word(bytes: Uint8Array, at: number): number {
     ((bytes[at + 2] as number) << 16) |
     ((bytes[at + 3] as number) << 24)
   );
-}
-
-function rotateLeft(value: number, bits: number): number {
-  return (value << bits) | (value >>> (32 - bits));
-}
-
-const jumpFactor = 2_862_933_555_777_941_757n;
-
-/**
- * Jump consistent hashing: when the number of buckets grows, a key either stays or moves to a new bucket.
- *
- * @param key 64 bits; they need not be well mixed
- * @param bucketCount 1 … 2^31 - 1
- * @returns 0 … `bucketCount` - 1
- */
-export function jumpHash(key: bigint, bucketCount: number): number {
-  assert(Number.isSafeInteger(bucketCount), 'the number of buckets is an integer');
-  assert(bucketCount >= 1, 'a key needs a bucket');
-  assert(bucketCount <= 0x7fff_ffff, 'a bucket number has 31 bits');
-  let state = BigInt.asUintN(64, key);
-  let bucket = 0;
-  for (let next = 0; next < bucketCount; ) {
-    bucket = next;
-    state = BigInt.asUintN(64, state * jumpFactor + 1n);
-    next = Math.floor((bucket + 1) * (0x8000_0000 / (Number(state >> 33n) + 1)));
-  }
-  return bucket;
 }

@@ -3,6 +3,7 @@
 
 import { Resolver } from 'node:dns/promises';
 import { formatEndpoint } from '../base/endpoint.ts';
+import { errorCodeOf, messageOf } from '../base/thrown.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import {
   checkedDnsOptions,
@@ -89,7 +90,7 @@ async function firstFound<Result>(
     try {
       return await look(name);
     } catch (error) {
-      problems.push(error instanceof Error ? error.message : String(error));
+      problems.push(messageOf(error));
       if (!hasCode(error, ['ENOTFOUND', 'ENODATA', 'ESERVFAIL'])) break;
     }
   }
@@ -159,5 +160,5 @@ async function addressesOf(
 }
 
 function hasCode(error: unknown, codes: readonly string[]): boolean {
-  return error instanceof Error && 'code' in error && codes.includes(String(error.code));
+  return codes.includes(errorCodeOf(error) ?? '');
 }

@@ -1,6 +1,7 @@
 // The public interface of a node. `opening.ts` opens it, and `closing.ts` closes it.
 
 import { withoutEffect } from '../base/errors.ts';
+import { asError } from '../base/thrown.ts';
 import { hashOfKey, partitionOfKey } from '../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { MembershipResult } from '../ports/calls.ts';
@@ -281,7 +282,7 @@ function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
 }
 
 function rejection(error: unknown): Promise<never> {
-  return Promise.reject(error instanceof Error ? error : new Error(String(error)));
+  return Promise.reject(asError(error));
 }
 
 /** The partition that a caller has named, for `key` if there is one. @throws UNKNOWN_PARTITION, PARTITION_MOVED */

@@ -1,6 +1,7 @@
 // Replays a recording: a new core in the recorded initial state gets the same inputs and the same answers. The core is
 // deterministic, so it must make the same decisions and end in the same state, even if an input breaks an invariant.
 
+import { asError } from '../base/thrown.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
 import { coreStateOf, differencesOf, restoreCore } from './core-state.ts';
 import { entriesOf, filledSnapshot } from './hollow.ts';
@@ -140,7 +141,7 @@ function failureOf(run: Run, { input, answers = [] }: RecordedStep): Error | und
   try {
     perform(run.raft, input);
   } catch (error) {
-    return error instanceof Error ? error : new Error(String(error));
+    return asError(error);
   }
   if (run.answers.length === 0) return undefined;
   return new DivergedError(`the core did not ask for ${run.answers.length} recorded answers`);

@@ -4,6 +4,7 @@
 // waits for real input or a real disk.
 
 import { assert, must } from '../base/assert.ts';
+import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { systemClock } from '../time/system-clock.ts';
 
@@ -178,7 +179,7 @@ let stepCount = 0;
 async function promisesSettled(): Promise<void> {
   stepCount += 1;
   if (stepCount % stepsPerTurn === 0) {
-    await new Promise<void>((resolve) => systemClock.defer(resolve));
+    await nextTurn(systemClock);
     return;
   }
   // The caller may run in a tick. After this await it runs in a microtask, so the next tick comes

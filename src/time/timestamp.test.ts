@@ -1,14 +1,9 @@
 // Number, text and bytes of a timestamp: all three sort alike, none loses a bit.
 
 import assert from 'node:assert/strict';
-import { Buffer } from 'node:buffer';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { MalformedBytesError } from '../base/bytes.ts';
 import {
-  compareTimestamps,
-  decodeTimestamp,
-  encodeTimestamp,
   formatTimestamp,
   parseTimestamp,
   timestampAfter,
@@ -25,7 +20,6 @@ const timestamps = fc.oneof(
 const golden = {
   timestamp: timestampAt(Date.UTC(2026, 10, 23, 9, 3, 11, 123)) + 42,
   text: '2026-11-23T09:03:11.123Z.0042',
-  hex: '00032a93e351302a',
 };
 
 test('a timestamp is milliseconds since 2020 times 4096 plus a counter', () => {
@@ -42,29 +36,25 @@ test('timestamps last beyond 2080 and end at 2089-09-06', () => {
   assert.throws(() => timestampAt(Date.UTC(2019, 11, 31)), { name: 'AssertionError' });
 });
 
-test('the text and binary forms are these, for ever', () => {
+test('the text form is this, for ever', () => {
   assert.equal(formatTimestamp(golden.timestamp), golden.text);
-  assert.equal(Buffer.from(encodeTimestamp(golden.timestamp)).toString('hex'), golden.hex);
   assert.equal(parseTimestamp(golden.text), golden.timestamp);
-  assert.equal(decodeTimestamp(Buffer.from(golden.hex, 'hex')), golden.timestamp);
 });
 
-test('text and bytes round-trip', () => {
+test('the text round-trips', () => {
   fc.assert(
     fc.property(timestamps, (timestamp) => {
       assert.equal(parseTimestamp(formatTimestamp(timestamp)), timestamp);
-      assert.equal(decodeTimestamp(encodeTimestamp(timestamp)), timestamp);
     }),
   );
 });
 
-test('text and bytes sort as the timestamps do', () => {
+test('texts sort as the timestamps do', () => {
   fc.assert(
     fc.property(timestamps, timestamps, (a, b) => {
       const order = Math.sign(a - b);
       const [textA, textB] = [formatTimestamp(a), formatTimestamp(b)];
       assert.equal(textA < textB ? -1 : textA > textB ? 1 : 0, order);
-      assert.equal(Buffer.compare(encodeTimestamp(a), encodeTimestamp(b)), order);
     }),
   );
 });
@@ -92,32 +82,8 @@ test('a text in any other form is refused', () => {
   }
 });
 
-test('bytes that are no timestamp are refused', () => {
-  for (const hex of ['', '00', '00000000000000', '000000000000000000', '0020000000000000']) {
-    assert.throws(() => decodeTimestamp(Buffer.from(hex, 'hex')), MalformedBytesError, hex);
-  }
-});
-
 test('a later timestamp by a duration keeps the counter', () => {
   const later = timestampAfter(golden.timestamp, 1_500);
   assert.equal(timestampWallMs(later), timestampWallMs(golden.timestamp) + 1_500);
   assert.equal(timestampCounter(later), 42);
-});
-
-test('timestamps of all nodes have a total order: reflexive, antisymmetric, transitive, by time first', () => {
-  const stamps = fc.record({
-    timestamp: fc.oneof(fc.nat(3), timestamps),
-    nodeId: fc.constantFrom('a', 'b', 'B', 'a1', 'node-10', 'node-9'),
-  });
-  fc.assert(
-    fc.property(stamps, stamps, stamps, (a, b, c) => {
-      assert.equal(compareTimestamps(a, a), 0);
-      assert.equal(compareTimestamps(a, b), 0 - compareTimestamps(b, a));
-      if (compareTimestamps(a, b) <= 0 && compareTimestamps(b, c) <= 0) {
-        assert.ok(compareTimestamps(a, c) <= 0);
-      }
-      if (compareTimestamps(a, b) === 0) assert.deepEqual({ ...a }, { ...b });
-      if (a.timestamp < b.timestamp) assert.equal(compareTimestamps(a, b), -1);
-    }),
-  );
 });

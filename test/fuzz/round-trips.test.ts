@@ -41,12 +41,7 @@ import {
 } from '../../src/raft/conf-change.ts';
 import { EntryKind, payloadOf, proposedEntry } from '../../src/raft/types.ts';
 import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
-import {
-  decodeTimestamp,
-  encodeTimestamp,
-  formatTimestamp,
-  parseTimestamp,
-} from '../../src/time/timestamp.ts';
+import { formatTimestamp, parseTimestamp } from '../../src/time/timestamp.ts';
 import {
   decodeBase,
   decodeBatchMark,
@@ -98,7 +93,6 @@ function goesAround<Value>(
 }
 
 goesAround('a number', number, encodeNumber, decodeNumber);
-goesAround('a timestamp', number, encodeTimestamp, decodeTimestamp);
 goesAround(
   'a timestamp as text',
   number,

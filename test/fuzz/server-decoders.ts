@@ -29,12 +29,7 @@ import { decodeQuery } from '../../src/server/store/query.ts';
 import { readState } from '../../src/server/store/snapshot.ts';
 import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
-import {
-  decodeTimestamp,
-  encodeTimestamp,
-  formatTimestamp,
-  parseTimestamp,
-} from '../../src/time/timestamp.ts';
+import { formatTimestamp, parseTimestamp } from '../../src/time/timestamp.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
@@ -81,17 +76,6 @@ export const serverDecoders: readonly Decoder[] = [
     encode: (parts) => textSample(formatEndpoint(parts)),
     throws: ['INVALID_OPTION'],
     bytesPerByte: 64,
-  }),
-  decoderOf({
-    name: 'timestamp',
-    covers: ['time/timestamp.ts#decodeTimestamp'],
-    form: 'bytes',
-    samples: [encodeTimestamp(0), encodeTimestamp(Number.MAX_SAFE_INTEGER)],
-    decode: decodeTimestamp,
-    encode: encodeTimestamp,
-    isCanonical: true,
-    throws: ['MalformedBytesError'],
-    bytesPerByte: 16,
   }),
   decoderOf({
     name: 'timestamp-text',

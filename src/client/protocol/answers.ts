@@ -7,8 +7,8 @@ import {
   isErrorCode,
   isErrorDetails,
   KommanderError,
-  messageOf,
 } from '../../base/errors.ts';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { Value } from '../api.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -47,7 +47,7 @@ const unsentCodes =
 /** The error for what `fetch` or the body of its answer has thrown. */
 export function noAnswer(url: string, cause: unknown): KommanderError {
   const inner = (cause instanceof Error && cause.cause) || cause;
-  const code = inner instanceof Error && 'code' in inner ? String(inner.code) : '';
+  const code = errorCodeOf(inner) ?? '';
   const isConnecting = inner instanceof Error && 'syscall' in inner && inner.syscall === 'connect';
   if (isConnecting || unsentCodes.test(code)) {
     const message = `${url} cannot be reached (${code}); nothing was sent`;

@@ -4,6 +4,7 @@ import { Resolver } from 'node:dns/promises';
 import { endpointProblem } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { type OptionTable, settingsOf, type WithDefaults } from '../../base/option-table.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { withoutClosingDot } from './search-names.ts';
 
 export interface DnsDiscoveryOptions {
@@ -77,7 +78,6 @@ function areServers(servers: unknown): boolean {
     new Resolver().setServers(servers);
     return true;
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw invalidOption('servers', `is not valid: ${why}`);
+    throw invalidOption('servers', `is not valid: ${messageOf(error)}`);
   }
 }

@@ -2,6 +2,7 @@
 // of Node.js do not.
 
 import { readFile } from 'node:fs/promises';
+import { errorCodeOf } from '../../base/thrown.ts';
 
 /** The rules of `resolv.conf` for short names. */
 export interface SearchRules {
@@ -22,7 +23,7 @@ export async function machineSearchRules(path = '/etc/resolv.conf'): Promise<Sea
   try {
     return searchRulesOf(await readFile(path, 'utf8'));
   } catch (error) {
-    if (!(error instanceof Error && 'code' in error)) throw error;
+    if (errorCodeOf(error) === undefined) throw error;
     return { domains: [], dotsMin: 1 };
   }
 }

@@ -4,6 +4,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
 import { KommanderError } from '../../base/errors.ts';
+import { errorCodeOf } from '../../base/thrown.ts';
 
 /** A network interface that is used. */
 export interface MulticastInterface {
@@ -259,7 +260,7 @@ function leave({ options, listener }: SocketsState, { address }: Speaker): void 
   try {
     listener.dropMembership(options.group, address);
   } catch (error) {
-    if (!(error instanceof Error && 'code' in error)) throw error;
+    if (errorCodeOf(error) === undefined) throw error;
   }
 }
 

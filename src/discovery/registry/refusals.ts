@@ -1,6 +1,8 @@
 // Advice for errors that registries return, found by the text of the error. Failed connections have the same advice for
 // all registries. The caller retries in any case.
 
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
+
 /** A pattern for the text of an error, and the advice for it. */
 export type Advice = readonly [pattern: RegExp, advice: string];
 
@@ -30,7 +32,7 @@ const connectionAdvice: readonly Advice[] = [
 /** Why a connection failed. When a name has several addresses, only the errors of the single addresses have the reason. */
 export function connectionProblem(error: unknown): string {
   const reason = reasonOf(error);
-  const code = error instanceof Error && 'code' in error ? String(error.code) : '';
+  const code = errorCodeOf(error) ?? '';
   return advised(reason, adviceFor(connectionAdvice, `${code} ${reason}`));
 }
 
@@ -38,7 +40,7 @@ function reasonOf(error: unknown): string {
   if (error instanceof AggregateError && error.message === '') {
     return error.errors.map(reasonOf).join(', ');
   }
-  return (error instanceof Error ? error.message : String(error)).trim();
+  return messageOf(error).trim();
 }
 
 /** The advice of the first matching pattern. */

@@ -6,6 +6,7 @@ import { pipeline } from 'node:stream/promises';
 import type { KommanderError } from '../../base/errors.ts';
 import { errorBody, httpStatusOf, retryAfterSeconds } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { errorCodeOf } from '../../base/thrown.ts';
 import { closesBeforeBody, type HttpRequest, type HttpResponse, hangUp } from './request-body.ts';
 
 export type AnswerHeaders = Readonly<Record<string, string | number>>;
@@ -65,7 +66,7 @@ export async function sendAnswer(
     } catch (error) {
       response.destroy();
       source.destroy();
-      const isGone = error instanceof Error && 'code' in error && goneCodes.includes(error.code);
+      const isGone = goneCodes.includes(errorCodeOf(error) ?? '');
       if (!isGone) throw error;
     }
     return;

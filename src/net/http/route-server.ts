@@ -4,6 +4,7 @@
 import type { Socket } from 'node:net';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { clientError } from '../../base/http-errors.ts';
+import { stackOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import { type Answer, type AnswerHeaders, errorAnswer, sendAnswer } from './answers.ts';
@@ -163,8 +164,7 @@ export class RouteServer<Route extends BoundedRoute> {
     const error = clientError(thrown);
     if (error !== thrown || response.headersSent) {
       const { method, url } = request;
-      const text = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
-      const fields = { method, path: url?.slice(0, 200), error: text };
+      const fields = { method, path: url?.slice(0, 200), error: stackOf(thrown) };
       observer({ level: 'error', name: failureEvent, fields });
     }
     if (response.headersSent) return;

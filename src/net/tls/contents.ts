@@ -5,6 +5,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
+import { isSystemError } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import type { TlsFiles } from './files.ts';
 
@@ -71,7 +72,7 @@ export async function stampOf(files: TlsFiles): Promise<string | undefined> {
       .map(({ dev, ino, size, mtimeNs, ctimeNs }) => [dev, ino, size, mtimeNs, ctimeNs].join())
       .join(' ');
   } catch (error) {
-    if (isFileError(error)) return undefined;
+    if (isSystemError(error)) return undefined;
     throw error;
   }
 }
@@ -92,7 +93,7 @@ async function textOf(option: FileOption, path: string): Promise<string> {
     if (size > fileBytesMax) throw invalid(option, `${path} is larger than ${fileBytesMax} bytes`);
     return writtenPem(await readFile(path));
   } catch (error) {
-    if (!isFileError(error)) throw error;
+    if (!isSystemError(error)) throw error;
     throw invalid(option, `${path} cannot be read: ${error.message}`, error);
   }
 }
@@ -134,10 +135,6 @@ function checkDates(path: string, certificate: X509Certificate, nowMs: number): 
   if (validFromDate.getTime() > nowMs + clockSlackMs) {
     throw invalid('certificateFile', `${path} is not valid before ${validFromDate.toISOString()}`);
   }
-}
-
-function isFileError(error: unknown): error is Error {
-  return error instanceof Error && 'syscall' in error;
 }
 
 /** What `node:crypto` throws for invalid keys and certificates. */

@@ -2,6 +2,7 @@
 // crash report.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { keepCrashReport } from './crash-reports/crash-report.ts';
 import { noReplica, outcomeUnknown } from './proposals/errors.ts';
 import { failProposals, failUnforwarded } from './proposals/proposals.ts';
@@ -52,7 +53,7 @@ function replicaStopped(
   cause: unknown,
   kept: { readonly evidence?: string },
 ): KommanderError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = messageOf(cause);
   const file = kept.evidence === undefined ? '' : `; see the crash report ${kept.evidence}`;
   return new KommanderError(
     `partition ${partitionId} stopped on this node: ${reason}; see the cause, then restart the node${file}`,

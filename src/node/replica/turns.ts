@@ -1,5 +1,6 @@
 // The functions of the loop that every component needs: scheduling a turn, calling a core, and sending its messages.
 
+import { nextTurn } from '../../base/sleep.ts';
 import { Lane } from '../../ports/transport.ts';
 import { hasReady, step } from '../../raft/raft.ts';
 import type { Message, PeerMessage } from '../../raft/types.ts';
@@ -61,18 +62,13 @@ export function endTurn(turns: Turns): void {
   turns.isScheduled = false;
 }
 
-/** Resolves when the input that is already waiting was handled. */
-export function nextTurn(replicas: Replicas): Promise<void> {
-  return new Promise((resolve) => replicas.settings.clock.defer(resolve));
-}
-
 /** For long work: the result is awaited between its steps, and gives the event loop a turn when `sliceMs` are used up. */
 export function takingTurns(replicas: Replicas, sliceMs = 10): () => Promise<void> {
   const { clock } = replicas.settings;
   let sinceMs = clock.monotonicMs();
   return async () => {
     if (clock.monotonicMs() - sinceMs < sliceMs) return;
-    await nextTurn(replicas);
+    await nextTurn(replicas.settings.clock);
     sinceMs = clock.monotonicMs();
   };
 }

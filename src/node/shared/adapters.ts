@@ -6,6 +6,7 @@
 import { AssertionError, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { watch } from '../../base/thenables.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { SnapshotStore, SnapshotWriter } from '../../ports/snapshot-store.ts';
@@ -140,9 +141,8 @@ async function ofStore<Result>(call: () => Promise<Result>): Promise<Result> {
     return await call();
   } catch (error) {
     if (error instanceof KommanderError || error instanceof AssertionError) throw error;
-    const reason = error instanceof Error ? error.message : String(error);
     throw new KommanderError(
-      `the log store failed to access a snapshot: ${reason}; see the cause`,
+      `the log store failed to access a snapshot: ${messageOf(error)}; see the cause`,
       {
         code: 'WAL_FAILED',
         cause: error,

@@ -16,6 +16,7 @@ import {
   timerMsMax,
   type WithDefaults,
 } from '../../base/option-table.ts';
+import { isObject } from '../../base/plain-object.ts';
 import { mapLimits } from '../../cluster/partition-map.ts';
 import type { Discovery } from '../../ports/discovery.ts';
 import { guardedObserver, silentObserver } from '../../ports/observer.ts';
@@ -303,10 +304,6 @@ function areListeners(listeners: unknown): boolean {
     throw invalidOption('listeners', `has the unknown event "${unknown}"; the events are ${known}`);
   }
   return Object.values(listeners).every((each) => each === undefined || typeof each === 'function');
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null;
 }
 
 function hasMethod(value: unknown, name: string): boolean {

@@ -1,5 +1,6 @@
 // Streams a state machine's state into a stored snapshot and back, one piece in memory at a time.
 
+import { asError } from '../../base/thrown.ts';
 import type { SnapshotReader, SnapshotWriter } from '../../ports/snapshot-store.ts';
 import type { SnapshotData } from '../../ports/state-machine.ts';
 
@@ -138,7 +139,7 @@ export function storedData(
       if (beforePiece !== undefined) await beforePiece(at);
       return await reader.read(range.offset + at, Math.min(pieceBytesMax, byteLength - at));
     } catch (error) {
-      failure = error instanceof Error ? error : new Error(String(error));
+      failure = asError(error);
       throw failure;
     }
   }

@@ -4,6 +4,7 @@
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { stepIn } from '../../node/replica/ranges/fence.ts';
 import { baseDescriptor } from '../../node/replica/snapshots/stored.ts';
+import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
 import type { SnapshotDescriptor } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
@@ -120,10 +121,6 @@ export function compareEnds(one: Replica, other: Replica): number {
 export function isWrite(entry: Entry): boolean {
   if (!hasPayload(entry)) return false;
   return !isSystemType(entry) || payloadType(entry) === systemTypes.ledger;
-}
-
-function hasPayload({ kind, start, end }: Entry): boolean {
-  return kind === EntryKind.normal && start < end;
 }
 
 function noteCommitted(replica: Replica, index: LogIndex): void {

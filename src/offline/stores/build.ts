@@ -4,6 +4,7 @@
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
+import { errorCodeOf } from '../../base/thrown.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../../raft/types.ts';
 import { copySnapshots } from '../../wal/closed/snapshot-copy.ts';
@@ -94,7 +95,7 @@ export async function namesIn(path: string): Promise<readonly string[] | undefin
   try {
     return await readdir(path);
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+    if (errorCodeOf(error) === 'ENOENT') return undefined;
     throw error;
   }
 }

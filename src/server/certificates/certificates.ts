@@ -13,6 +13,7 @@ import { isIP } from 'node:net';
 import path from 'node:path';
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { isSystemError } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
@@ -85,7 +86,7 @@ export async function writeCertificates(
     );
     return certificates;
   } catch (error) {
-    if (isKommanderError(error) || !(error instanceof Error && 'syscall' in error)) throw error;
+    if (isKommanderError(error) || !isSystemError(error)) throw error;
     throw invalid('out', `${directory} cannot be used: ${error.message}`, error);
   }
 }
@@ -200,7 +201,7 @@ async function readPair(directory: string, name: string): Promise<Pair | undefin
     certificate = new X509Certificate(writtenPem(await readFile(files.pem)));
     privateKey = createPrivateKey(writtenPem(await readFile(files.key)));
   } catch (error) {
-    if (error instanceof Error && 'syscall' in error) throw error;
+    if (isSystemError(error)) throw error;
     throw invalid('out', `${files.pem} or ${files.key} is damaged: remove both`, error);
   }
   if (certificate.checkPrivateKey(privateKey)) return { certificate, privateKey, isKept: true };

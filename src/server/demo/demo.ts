@@ -3,8 +3,8 @@
 
 import { randomInt } from 'node:crypto';
 import type { WriteStream } from 'node:tty';
-import { messageOf } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { pause, waitUntil } from '../remote/waiting.ts';
 import { onEndSignals } from '../serve/signals.ts';

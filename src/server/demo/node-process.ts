@@ -6,7 +6,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { KommanderError, messageOf } from '../../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { NodePorts } from './free-ports.ts';
 
 export interface NodeProcessOptions {

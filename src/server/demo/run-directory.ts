@@ -3,7 +3,7 @@
 
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { messageOf } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../input/usage-error.ts';
 
 const namePattern = /^demo-\d{14}-(\d+)$/;

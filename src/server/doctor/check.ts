@@ -2,6 +2,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { isSystemError } from '../../base/thrown.ts';
 import { alignedLines } from '../terminal/table.ts';
 
 /** In the order of the output. */
@@ -54,8 +55,7 @@ export const unchecked = verdictOf('unchecked');
 
 /** The message of an error of ours or of the system. @throws any other error, which is a bug */
 export function problemOf(error: unknown): string {
-  if (isKommanderError(error) || (error instanceof Error && 'syscall' in error))
-    return error.message;
+  if (isKommanderError(error) || isSystemError(error)) return error.message;
   throw error;
 }
 

@@ -3,6 +3,7 @@
 // judged by the node, which compares itself with its peers (`NodeStatus.lagging`).
 
 import { isKommanderError } from '../../base/errors.ts';
+import { sleep } from '../../base/sleep.ts';
 import type { Clock, KommanderNode, PartitionId } from '../../index.ts';
 
 /** Partitions that are looked at, and read, at a time. */
@@ -37,16 +38,14 @@ export async function followCatchUp(
   { node, transport, clock }: CatchUpContext,
   catchUp: CatchUp,
 ): Promise<void> {
-  const pause = (ms: number): Promise<void> =>
-    new Promise((resolve) => clock.setTimer(ms, resolve));
-  for (let fromPartition = 0; catchUp.behind.size > 0; await pause(pauseMs)) {
+  for (let fromPartition = 0; catchUp.behind.size > 0; await sleep(clock, pauseMs)) {
     if (hasStopped(node)) return;
     fromPartition = await readPage(node, catchUp.behind, fromPartition);
   }
   // A follower may still call this node's old address. If the leader stopped then, that follower and this node could not form a quorum.
   const endMs = clock.monotonicMs() + foundMsMax;
   while (!hasStopped(node) && !transport.isFound() && clock.monotonicMs() < endMs)
-    await pause(foundPauseMs);
+    await sleep(clock, foundPauseMs);
   catchUp.isFound = true;
 }
 

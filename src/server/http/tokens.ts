@@ -4,7 +4,7 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { assert } from '../../base/assert.ts';
-import { messageOf } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import type { Clock, Observer } from '../../index.ts';
 import { type Access, badTokens, parseTokens } from '../input/token-lines.ts';

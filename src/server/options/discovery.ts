@@ -1,7 +1,8 @@
 // `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table of schemes.
 
 import { encodingRule } from '../../base/endpoint.ts';
-import { isKommanderError, type KommanderError, messageOf } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { staticDiscovery } from '../../discovery/static.ts';

@@ -4,9 +4,10 @@
 // To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and a default. Read it
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
-import { KommanderError, messageOf } from '../../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
 import { servedRows as node } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { Endpoint } from '../../index.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { clientVariables } from '../input/client-variables.ts';

@@ -10,8 +10,9 @@ import {
 } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
-import { KommanderError, messageOf } from '../../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
 import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import { readTokenFile } from '../http/tokens.ts';
 import { type Environment, tokenVariable } from '../input/client-variables.ts';

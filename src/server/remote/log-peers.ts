@@ -1,8 +1,9 @@
 // Reaches the peers of a node that is being repaired, through their HTTP API.
 
 import * as v from 'valibot';
-import { isKommanderError, messageOf } from '../../base/errors.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import { fieldsIn } from '../../client/protocol/answers.ts';
 import { type LogPeer, peerFailure, type RepairPeers } from '../../offline/index.ts';
 import { nodeUrl } from '../input/urls.ts';

@@ -2,7 +2,8 @@
 // An option without effect is refused, because the operator would rely on a protection that does not exist.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
-import { KommanderError, messageOf } from '../../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { Observer } from '../../index.ts';
 import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';

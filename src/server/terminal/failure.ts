@@ -4,6 +4,7 @@ import { type Command, CommanderError } from 'commander';
 import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { stackOf } from '../../base/thrown.ts';
 import { isAllJson, printError } from './output.ts';
 
 export const exitCodes = {
@@ -30,8 +31,7 @@ export function reportFailure(command: Command, error: unknown): number {
     printError(isJson ? jsonOf(error) : textOf(error));
     return error.code === 'INVALID_OPTION' ? exitCodes.usage : exitCodes.failed;
   }
-  const trace = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  const bug = new KommanderError(`unexpected error: ${trace}`, { code: 'INTERNAL_ERROR' });
+  const bug = new KommanderError(`unexpected error: ${stackOf(error)}`, { code: 'INTERNAL_ERROR' });
   printError(isJson ? errorBody(bug) : `kommander: ${bug.message}\n`);
   return exitCodes.failed;
 }

@@ -4,6 +4,7 @@
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { isAllJson, jsonLine, printError, setStatusLine } from './output.ts';
 
@@ -61,7 +62,7 @@ export async function withPolling<Result>(
   const { signal } = ended;
   const polling = async (): Promise<never> => {
     for (;;) {
-      await new Promise<void>((resolve) => systemClock.setTimer(pollMs, resolve));
+      await sleep(systemClock, pollMs);
       signal.throwIfAborted();
       await poll(signal).catch((error: unknown) => {
         if (!isKommanderError(error)) throw error;

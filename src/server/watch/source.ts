@@ -4,6 +4,7 @@ import { setMaxListeners } from 'node:events';
 import { must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { nextTurn } from '../../base/sleep.ts';
 import {
   type Clock,
   type Hashes,
@@ -111,7 +112,7 @@ export class ChangeSource {
     ask: (owner: Owner, endHash: number) => Promise<Result>,
   ): Promise<Result> {
     // Local answers never wait, and thousands of them would block the node.
-    await new Promise<void>((resolve) => this.#options.clock.defer(resolve));
+    await nextTurn(this.#options.clock);
     for (;;) {
       const owner = this.#ownerOf(fromHash);
       const [outcome] = await Promise.allSettled([ask(owner, Math.min(endHash, owner.endHash))]);

@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
+import { nextTurn } from '../../base/sleep.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
 import { silentObserver } from '../../ports/observer.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -151,7 +152,7 @@ function contextOf({ context }: DiscoverySubject): DiscoveryContext {
 /** Lets input that is on its way arrive. */
 async function turns({ clock }: DiscoveryContext): Promise<void> {
   for (let count = 0; count < 10; count++) {
-    await new Promise<void>((resolve) => clock.defer(resolve));
+    await nextTurn(clock);
   }
 }
 

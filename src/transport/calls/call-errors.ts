@@ -4,6 +4,7 @@
 import { Code, ConnectError } from '@connectrpc/connect';
 import { type ErrorCode, KommanderError } from '../../base/errors.ts';
 import { clientError } from '../../base/http-errors.ts';
+import { stackOf } from '../../base/thrown.ts';
 import type { Observer } from '../../ports/observer.ts';
 
 /** Status of each error code. Codes that only a bug can bring to a client are INTERNAL. */
@@ -116,7 +117,7 @@ export function callError(thrown: unknown): ConnectError {
 /** Logs an unexpected failure, because its client gets no details. */
 export function reportBug(observer: Observer, path: string, thrown: unknown): void {
   if (thrown instanceof ConnectError || thrown instanceof KommanderError) return;
-  const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
+  const error = stackOf(thrown);
   observer({ level: 'error', name: 'call-failed', fields: { path, error } });
 }
 

@@ -4,6 +4,7 @@
 import { endpointProblem } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
+import { stackOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   directRequestBytesMax,
@@ -85,7 +86,7 @@ export async function answerOf(
     problem = `the answer has ${bytes.byteLength} bytes; ${directRequestBytesMax} are allowed`;
   } catch (error) {
     if (isKommanderError(error)) return error;
-    problem = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    problem = stackOf(error);
   }
   context.observer({ level: 'error', name: 'call-failed', fields: { peer: from, error: problem } });
   return new KommanderError(`node ${nodeId} failed to answer: see its log`, {

@@ -2,6 +2,7 @@
 // command, which may have fields such as `success` or `error` of its own. So a report refuses only if the command does
 // not explain it.
 
+import { isObject } from '../../base/plain-object.ts';
 import { isError } from './thrown.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -86,8 +87,4 @@ function isIssue(value: unknown): value is Fields & { readonly message: string }
 
 function isEmpty(value: unknown): boolean {
   return !value || (Array.isArray(value) && value.length === 0);
-}
-
-function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null;
 }

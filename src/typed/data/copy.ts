@@ -1,12 +1,12 @@
 // Copies data directly, in one go. The copy is what writing and reading a table would give, but it shares its strings with
 // the original, which nobody can change.
 
+import { isObject } from '../../base/plain-object.ts';
 import { growthBytesOf, presentBytesOf } from './growth.ts';
 import { Items, ObjectTable } from './long-lists.ts';
 import { defineProperty, protectors, setLength } from './objects.ts';
 import {
   checkPrimitive,
-  isObject,
   type KeyLists,
   nextBatch,
   protectionOf,

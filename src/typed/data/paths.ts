@@ -1,16 +1,9 @@
 // Names the parts of a state as a program would reach them: `$.orders.get("a").items[3]`. Keys are the text of users,
 // so they are quoted, escaped and cut. Values are never shown, and the members of a Set are values.
 
+import { isObject } from '../../base/plain-object.ts';
 import type { Integers } from './long-lists.ts';
-import {
-  isObject,
-  type KeyLists,
-  type Kind,
-  NotDataError,
-  nextBatch,
-  type Row,
-  rowInSteps,
-} from './rows.ts';
+import { type KeyLists, type Kind, NotDataError, nextBatch, type Row, rowInSteps } from './rows.ts';
 import { pause, type Steps, stepWork } from './steps.ts';
 
 /** One value in an object, and how it is reached. */

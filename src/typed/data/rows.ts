@@ -51,10 +51,6 @@ export class NotDataError extends TypeError {
   }
 }
 
-export function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null;
-}
-
 /** @throws NotDataError for a function or a symbol */
 export function checkPrimitive(value: unknown): void {
   if (typeof value === 'function' || typeof value === 'symbol')

@@ -1,6 +1,7 @@
 // Long work is a generator that yields after each bounded step, so that its caller decides whether other work runs in
 // between. It yields pieces of bytes, empty ones if it has nothing to give, because that is what a node reads.
 
+import { nextTurn } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 
 /** Work that ends with a `Result`. */
@@ -26,7 +27,7 @@ export async function finishedInTurns<Result>(steps: Steps<Result>): Promise<Res
     const step = steps.next();
     if (step.done === true) return step.value;
     // A machine does not know the clock of its node, and what it waits for here is not time.
-    await new Promise<void>((resolve) => systemClock.defer(resolve));
+    await nextTurn(systemClock);
   }
 }
 

@@ -2,8 +2,9 @@
 // largest collection. It looks at a bounded sample of the state, and corrects that by what the last whole pass has found.
 
 import { types } from 'node:util';
+import { isObject } from '../../base/plain-object.ts';
 import { growthBytesOf, imminentBytesOf, presentBytesOf } from '../data/growth.ts';
-import { isObject, keysOf, wideKeyCounts } from '../data/rows.ts';
+import { keysOf, wideKeyCounts } from '../data/rows.ts';
 import { pause, type Steps, stepWork } from '../data/steps.ts';
 import type { ReadTable } from '../table/builder.ts';
 import { FingerprintCounts, Fingerprints } from '../table/fingerprints.ts';

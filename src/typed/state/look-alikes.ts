@@ -2,7 +2,8 @@
 // remember those, which takes six times the heap that it needs for the others.
 
 import { types } from 'node:util';
-import { isObject, keysOf, wideKeyCounts } from '../data/rows.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { keysOf, wideKeyCounts } from '../data/rows.ts';
 import { Fingerprints } from '../table/fingerprints.ts';
 
 /** Values that one estimate looks at: a few milliseconds. */

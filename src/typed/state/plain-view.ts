@@ -2,9 +2,9 @@
 // enumerable properties, and by its entries if it is a collection. What cannot be seen from outside does not count.
 
 import { types } from 'node:util';
+import { isObject } from '../../base/plain-object.ts';
 import { Items, ObjectTable } from '../data/long-lists.ts';
 import { defineProperty } from '../data/objects.ts';
-import { isObject } from '../data/rows.ts';
 
 /** Data with the paths of `root`. It shares byte arrays with it. */
 export function plainViewOf(root: unknown): object {

@@ -1,9 +1,10 @@
 // Makes the outline of one place of a state, in bounded steps. The hashes of objects are those of the state's digest, so
 // it takes as long as a digest, wherever the focus is. `outline.ts` has the format.
 
+import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
 import { labelOf, type Part, partsOf } from '../data/paths.ts';
-import { isObject, type KeyLists, rowInSteps } from '../data/rows.ts';
+import { type KeyLists, rowInSteps } from '../data/rows.ts';
 import { pause, type Steps, silent, stepWork } from '../data/steps.ts';
 import { type FoldedGraph, firstEdgeOf, fold } from '../table/graph.ts';
 import { tableOf } from '../table/writer.ts';

@@ -2,9 +2,9 @@
 // tables and the application's `stateCodec`. Which state is the present one is decided in `machine.ts`.
 
 import { invalidOption } from '../../base/errors.ts';
+import { isObject } from '../../base/plain-object.ts';
 import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../../ports/state-machine.ts';
 import { Hash } from '../data/hash.ts';
-import { isObject } from '../data/rows.ts';
 import { finished, finishedInTurns, lettingGo, type Steps, silent } from '../data/steps.ts';
 import { copyOf, NotDataError, tableIn } from '../table/data-codec.ts';
 import { fold, type Graph } from '../table/graph.ts';

@@ -2,9 +2,10 @@
 // state does not change, an object has one fingerprint. So an object whose fingerprint occurs once is not shared.
 
 import { types } from 'node:util';
+import { isObject } from '../../base/plain-object.ts';
 import { Hash, tags } from '../data/hash.ts';
 import { ObjectTable } from '../data/long-lists.ts';
-import { isObject, type KeyLists, keysOf } from '../data/rows.ts';
+import { type KeyLists, keysOf } from '../data/rows.ts';
 
 /** The values of an object, and the characters at each end of a text, that go into a fingerprint. */
 const sampleLength = 32;

@@ -2,9 +2,9 @@
 // remembered by identity. For a larger value a census counts fingerprints first, and then only objects that look like
 // another one, or are shared, need to be remembered.
 
+import { isObject } from '../../base/plain-object.ts';
 import { Items, ObjectTable } from '../data/long-lists.ts';
 import {
-  isObject,
   type KeyLists,
   keysOf,
   NotDataError,

@@ -2,11 +2,11 @@
 // breadth first, so equal values give equal bytes. On its way it notes the graph of the rows, from which the digest
 // and the path of a flaw are found. The format: docs/internals/typed-format.md.
 
+import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
 import { pathAlong } from '../data/paths.ts';
 import {
   checkPrimitive,
-  isObject,
   type KeyLists,
   type Kind,
   kinds,

@@ -3,6 +3,7 @@
 
 import { constants } from 'node:os';
 import { KommanderError } from '../../base/errors.ts';
+import { errorCodeOf } from '../../base/thrown.ts';
 
 /** The files of one store, by name. Names contain no directory. */
 export interface Files {
@@ -79,7 +80,7 @@ export function readingAhead(read: ReadBytes, pieceBytes: number): ReadBytes {
 
 /** Whether an error says that there is no such file. */
 export function isMissing(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'ENOENT';
+  return errorCodeOf(error) === 'ENOENT';
 }
 
 /** Whether an error says that the disk is full or a quota is used up. Node.js has no error code for an exceeded quota. */

@@ -4,6 +4,7 @@
 import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { RocksBinding, RocksIterator, RocksLevel } from './binding.ts';
 import { checkRocksDb, installCommand, packageName } from './machine.ts';
 
@@ -98,7 +99,7 @@ export async function importRocksDb(
   } catch (cause) {
     if (isKommanderError(cause)) throw cause;
     throw new KommanderError(
-      `the RocksDB log store needs the package ${packageName}: ${installCommand} (${textOf(cause)})`,
+      `the RocksDB log store needs the package ${packageName}: ${installCommand} (${messageOf(cause)})`,
       { code: 'MISSING_DEPENDENCY', details: { install: installCommand }, cause },
     );
   }
@@ -173,7 +174,7 @@ function plain(bytes: Uint8Array): Uint8Array {
 /** The typed error for an error of abstract-level, whose cause has the code of RocksDB. */
 function storeError(error: unknown): KommanderError {
   const cause = causeOf(error);
-  const message = textOf(cause);
+  const message = messageOf(cause);
   if (isWithoutRoom(error)) {
     return new KommanderError(
       `the log store has no space: ${message}; free some space and try again`,
@@ -183,7 +184,7 @@ function storeError(error: unknown): KommanderError {
       },
     );
   }
-  switch (codeOf(cause)) {
+  switch (errorCodeOf(cause)) {
     case 'LEVEL_LOCKED':
       return new KommanderError(`the log store is open elsewhere: ${message}`, {
         code: 'WAL_LOCKED',
@@ -206,26 +207,17 @@ function causeOf(error: unknown): unknown {
   return error instanceof Error && error.cause !== undefined ? error.cause : error;
 }
 
-function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
 /**
  * Whether a write failed because the disk is full or a quota is used up. RocksDB says so only in the text of its
  * message. If a sync fails for this reason, it is unknown what was written: that counts as a failed disk, not as a full
  * one.
  */
 function isWithoutRoom(error: unknown): boolean {
-  const text = textOf(causeOf(error));
+  const text = messageOf(causeOf(error));
   return /No space left on device|Disk quota exceeded/.test(text) && !/While \w*sync/i.test(text);
 }
 
 /** The error that RocksDB gives when a store is closed after a failed write. */
 function isUnfinished(error: unknown): boolean {
-  return isWithoutRoom(error) || textOf(causeOf(error)).includes('Seen error');
-}
-
-function codeOf(error: unknown): string | undefined {
-  if (!(error instanceof Error) || !('code' in error)) return undefined;
-  return typeof error.code === 'string' ? error.code : undefined;
+  return isWithoutRoom(error) || messageOf(causeOf(error)).includes('Seen error');
 }

@@ -2,6 +2,7 @@
 // other runs by their headers (`partition-scan.ts`). SQLite's pages have no checksums, so a damaged page may lose rows
 // silently: the rows are therefore compared with each other, and SQLite checks the structure of its pages.
 
+import { errorCodeOf } from '../../base/thrown.ts';
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { corrupt, decoded, missing } from '../engine/damage.ts';
@@ -54,7 +55,7 @@ export function scanSqlite(store: SqliteStore): ScannedSqliteStore {
     return sqliteCall(store.path, () => scan(store));
   } catch (error) {
     // This program never writes a number beyond the safe integers, so the row is damaged.
-    const isDamage = error instanceof Error && 'cause' in error && isOutOfRange(error.cause);
+    const isDamage = error instanceof Error && errorCodeOf(error.cause) === 'ERR_OUT_OF_RANGE';
     throw isDamage ? corrupt(String(error.cause), { file: databaseName }) : error;
   }
 }
@@ -187,8 +188,4 @@ function checkPages(rows: Iterable<SqliteRow>): void {
   for (const { integrity_check: finding } of rows) {
     if (finding !== 'ok') throw corrupt(String(finding), { file: databaseName });
   }
-}
-
-function isOutOfRange(cause: unknown): boolean {
-  return cause instanceof Error && 'code' in cause && cause.code === 'ERR_OUT_OF_RANGE';
 }

@@ -2,6 +2,7 @@
 // rows and ends every query that reaches it. In the table of runs, the next readable row is searched for.
 
 import type { DatabaseSync } from 'node:sqlite';
+import { messageOf } from '../../base/thrown.ts';
 import { isDamagedDatabase, sqliteError } from './store.ts';
 
 /** Maximum number of gaps in one table. After that, reading stops. */
@@ -39,7 +40,7 @@ export function* stepsOf(
     for (const row of statement.iterate(...values)) yield { kind: 'row', row };
   } catch (cause) {
     if (!isDamagedDatabase(cause)) throw sqliteError(path, cause);
-    yield { kind: 'gap', what: cause instanceof Error ? cause.message : String(cause) };
+    yield { kind: 'gap', what: messageOf(cause) };
   }
 }
 

@@ -3,6 +3,7 @@
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { nextTurn } from '../../base/sleep.ts';
 import type { Host } from '../../node/host.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
@@ -199,7 +200,7 @@ async function replaceState(
 ): Promise<void> {
   // The restore must travel in a later parcel than the answers to earlier reads, whose callers must
   // see the state first.
-  await new Promise<void>((resolve) => systemClock.defer(resolve));
+  await nextTurn(systemClock);
   const source = channel.register((sink: Sink<Uint8Array>) => sendAll(channel, sink, data ?? []));
   await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() =>
     channel.unregister(source),

@@ -2,6 +2,7 @@
 // the other (docs/internals/balancer.md). Times are in election timeouts.
 
 import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { claimToLead, planBalance } from '../../../cluster/balance-plan.ts';
 import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
@@ -40,7 +41,7 @@ export async function runRound(control: Control): Promise<void> {
       hasMoves = await tryBalance(control);
     balance.problem = undefined;
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     if (
       control.node.state !== 'running' ||
       isKommanderError(error, 'NOT_LEADER') ||

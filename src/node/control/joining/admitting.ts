@@ -3,6 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import { memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import { features, releaseRefusal } from '../../peers/features.ts';
@@ -111,7 +112,7 @@ async function admit(
     });
     control.rosterWork.joins.delete(nodeId);
   } catch (error) {
-    attempt.problem = error instanceof Error ? error.message : String(error);
+    attempt.problem = messageOf(error);
   } finally {
     attempt.isRunning = false;
   }

@@ -4,6 +4,7 @@ import { utf8Bytes } from '../../../base/bytes.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import type { Random } from '../../../base/random.ts';
+import { asError } from '../../../base/thrown.ts';
 import {
   type AcceptorState,
   afterAccept,
@@ -87,7 +88,7 @@ function storeAcceptor(newcomer: Newcomer, acceptor: AcceptorState): Promise<voi
       newcomer.storing = undefined;
     },
     (error: unknown) => {
-      newcomer.failure = error instanceof Error ? error : new Error(String(error));
+      newcomer.failure = asError(error);
     },
   );
   return newcomer.storing;

@@ -2,6 +2,7 @@
 // it was admitted. The roster says what is left to do, so the work continues after a restart.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import { isEverywhere, isRetired, partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { hasLabels } from '../../../cluster/placement.ts';
 import {
@@ -45,7 +46,7 @@ async function update(operation: Operation, own: RosterMember): Promise<void> {
       await takeReplicas(operation, own);
     else await commitRoster(operation, (roster) => afterMove(control, roster));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     const isOver = isKommanderError(error, 'ABORTED') || control.node.state !== 'running';
     if (isOver || reason === work.ownProblem) return;
     work.ownProblem = reason;

@@ -6,6 +6,7 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
+import { isObject } from '../../../base/plain-object.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { CoreConfig, CoreState } from '../../../raft/core-state.ts';
@@ -114,10 +115,6 @@ function parseCycle(line: string): RecordedCycle {
 
 function isStep(step: unknown): boolean {
   return isObject(step) && 'input' in step && isObject(step.input);
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null;
 }
 
 function checkSeal(text: string, lines: readonly string[]): void {

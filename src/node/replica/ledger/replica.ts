@@ -2,6 +2,7 @@
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
@@ -18,7 +19,6 @@ import { damagedBase, openStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
-import { nextTurn } from '../turns.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
 import { sightingOf } from './deadlines.ts';
 import { ledgerOf, releaseClaim } from './judging.ts';
@@ -138,7 +138,7 @@ async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger 
   const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
   let ledger: Ledger | undefined;
   for (let step = decoding.next(); step.done !== true; ) {
-    if (ledger !== undefined) await nextTurn(replicas);
+    if (ledger !== undefined) await nextTurn(replicas.settings.clock);
     ledger = step.value;
     step = decoding.next((await pieces.next()).value);
   }

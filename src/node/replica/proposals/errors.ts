@@ -2,6 +2,7 @@
 // them applies.
 
 import { KommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -55,9 +56,8 @@ export function neverTaken(replicas: Replicas, partition: Partition): KommanderE
 
 /** Reading the data or the clock failed; this affects only one write. */
 export function notEncoded(cause: unknown): KommanderError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
   return new KommanderError(
-    `the write could not be encoded: ${reason}; nothing was written, see the cause`,
+    `the write could not be encoded: ${messageOf(cause)}; nothing was written, see the cause`,
     { code: 'INVALID_ARGUMENT', details: { argument: 'data' }, cause },
   );
 }

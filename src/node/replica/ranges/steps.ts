@@ -2,6 +2,7 @@
 // can be repeated.
 
 import { must } from '../../../base/assert.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { isHostStopped } from '../../shared/context.ts';
@@ -12,7 +13,6 @@ import { settleApplied } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';
-import { nextTurn } from '../turns.ts';
 import { sealedSource, stepIn } from './fence.ts';
 import { canCopy } from './loans.ts';
 import { takeSource } from './merging.ts';
@@ -39,7 +39,7 @@ export async function tryApplyStep(
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
   settleApplied(partition, [stored], undefined);
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
-  await nextTurn(replicas);
+  await nextTurn(replicas.settings.clock);
   await partition.snapshots.taking;
   // Listeners hear of it before the new owner serves the keys.
   if (step.kind !== 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));

@@ -1,5 +1,6 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
+import { nextTurn } from '../../../base/sleep.ts';
 import {
   ledgerPart,
   machinePart,
@@ -8,7 +9,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { appendAll, type StateStream, slicingSink } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
-import { nextTurn, takingTurns } from '../turns.ts';
+import { takingTurns } from '../turns.ts';
 import { discarded } from './stored.ts';
 
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
@@ -49,7 +50,7 @@ export async function writeState(
     const parts: SnapshotPart[] = [];
     if (ledger !== undefined) {
       for (const piece of ledger) {
-        if (writer.byteLength > 0) await nextTurn(replicas);
+        if (writer.byteLength > 0) await nextTurn(replicas.settings.clock);
         await writer.append(piece);
       }
       parts.push({ name: ledgerPart, byteLength: writer.byteLength });

@@ -4,9 +4,9 @@
 import { createHash } from 'node:crypto';
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import { encodeSystemState } from '../../../cluster/system-state.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { nextTurn } from '../../replica/turns.ts';
 import { isHostStopped } from '../../shared/context.ts';
 import {
   type BackupPartition,
@@ -107,7 +107,7 @@ async function* contentOf(
     turnBytes += bytes.byteLength;
     if (turnBytes >= turnBytesMax) {
       turnBytes = 0;
-      await nextTurn(services.replicas);
+      await nextTurn(services.replicas.settings.clock);
     }
     checkNotEnded(services, signal);
   }

@@ -1,6 +1,7 @@
 // Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses
 // one call is asked no more.
 
+import { nextTurn } from '../../../base/sleep.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -50,7 +51,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
       else add(replicas);
     };
     add(replicaReports(services, { partitionIds, leaders: [] }));
-    const turn = new Promise<void>((resolve) => services.settings.clock.defer(resolve));
+    const turn = nextTurn(services.settings.clock);
     await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
   }
   const own = {

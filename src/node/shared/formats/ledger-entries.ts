@@ -174,7 +174,7 @@ export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
   return type === systemTypes.ledger ? decode(ledgerEntryCodec, data) : undefined;
 }
 
-function hasPayload({ kind, start, end }: Entry): boolean {
+export function hasPayload({ kind, start, end }: Entry): boolean {
   return kind === EntryKind.normal && start < end;
 }
 

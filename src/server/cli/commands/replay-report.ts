@@ -1,7 +1,8 @@
 // Replays the crash report of a stopped replica on a fresh core and shows the core's decision for each input. At the end, it
 // says whether the failure occurred again.
 
-import { KommanderError, messageOf } from '../../../base/errors.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import { writtenText } from '../../../base/written-text.ts';
 import {
   type EvidenceBundle,

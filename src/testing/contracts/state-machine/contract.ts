@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../../ports/state-machine.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import { findChangingRead } from '../../determinism/changing-reads.ts';
@@ -383,7 +384,7 @@ function pagesOf<Item>(items: readonly Item[], random: Random): Item[][] {
 async function wallClockMoved(): Promise<void> {
   const startMs = systemClock.wallMs();
   while (systemClock.wallMs() === startMs) {
-    await new Promise<void>((resolve) => systemClock.defer(resolve));
+    await nextTurn(systemClock);
   }
 }
 

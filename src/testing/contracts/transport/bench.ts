@@ -2,6 +2,7 @@
 // it without timers. The contract decides what is right.
 
 import { assert } from '../../../base/assert.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import type { NodeCalls } from '../../../ports/calls.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { ObservedEvent } from '../../../ports/observer.ts';
@@ -102,7 +103,7 @@ export function transportBench(subject: TransportSubject): TransportBench {
       b.reachability.splice(0, b.reachability.length - 1);
       return [a, b];
     },
-    turn: () => new Promise((resolve) => subject.clock.defer(resolve)),
+    turn: () => nextTurn(subject.clock),
     async untilDropped(node, peer) {
       for (const lane of Object.values(Lane))
         while (node.transport.send(peer, lane, numberedFrame(1))) await bench.turn();

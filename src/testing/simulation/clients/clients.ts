@@ -5,6 +5,7 @@
 
 import { type ErrorCode, isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
+import { sleep } from '../../../base/sleep.ts';
 import type { CommitResult, KommanderNode, ProposalInput } from '../../../node/shared/api/node.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -421,5 +422,5 @@ export async function think(world: World, ms: number): Promise<void> {
 }
 
 export function pause(world: World, ms: number): Promise<void> {
-  return new Promise((resolve) => world.time.setTimer(ms, resolve));
+  return sleep(world.time, ms);
 }

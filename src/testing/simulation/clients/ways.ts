@@ -3,6 +3,7 @@
 import { must } from '../../../base/assert.ts';
 import { decode, encode, whole } from '../../../base/codec.ts';
 import type { Random } from '../../../base/random.ts';
+import { sleep } from '../../../base/sleep.ts';
 import { hashOfKey, partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import { hasReplica } from '../../../node/replica/state/partition.ts';
 import type {
@@ -114,7 +115,7 @@ export async function readBy(
   }
   if (way.kind === 'route') {
     return node.route(way.key).read(async (partitionId) => {
-      await new Promise<void>((resolve) => life.clock.setTimer(way.readerMs ?? 0, resolve));
+      await sleep(life.clock, way.readerMs ?? 0);
       return readHere(partitionId);
     }, options);
   }

@@ -5,6 +5,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
+import { nextTurn, sleep } from '../../../base/sleep.ts';
 import type { Wal } from '../../../ports/wal.ts';
 import type { Files } from '../../../wal/files/files.ts';
 import type { RocksDbDirectory } from '../../../wal/rocksdb/directory.ts';
@@ -356,7 +357,7 @@ async function write(
   const coveredCount = disk.log.length;
   applyOperations(rows, operations);
   const answeredAtMs = sync ? syncedAtMs + disk.random.below(100) / 1_000 : writtenAtMs;
-  await new Promise<void>((resolve) => clock.setTimer(answeredAtMs - now, resolve));
+  await sleep(clock, answeredAtMs - now);
   if (!sync) return;
   if (!isSynced) {
     disk.failureCount += 1;
@@ -370,7 +371,7 @@ function scan(clock: ProcessClock, rows: RowStore, range: RocksDbRange): RocksDb
   let at = 0;
   return {
     async next() {
-      await new Promise<void>((resolve) => clock.defer(resolve));
+      await nextTurn(clock);
       const from = at;
       let bytes = 0;
       while (at < found.length && (at === from || bytes < range.chunkBytes)) {

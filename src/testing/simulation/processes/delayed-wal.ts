@@ -1,6 +1,7 @@
 // Lets a trial delay the writes of a log store of any engine, to simulate a disk that hangs or is
 // slow.
 
+import { sleep } from '../../../base/sleep.ts';
 import type { Wal } from '../../../ports/wal.ts';
 import type { Life, World } from '../world.ts';
 
@@ -14,7 +15,7 @@ export function delayedWal(world: World, { seat, clock }: Life, wal: Wal): Wal {
       const delayMs = trial?.delays.get(seat.nodeId)?.(batch) ?? 0;
       if (delayMs === Infinity)
         await new Promise<void>((resolve) => void trial?.cured.then(() => clock.defer(resolve)));
-      else if (delayMs > 0) await new Promise<void>((resolve) => clock.setTimer(delayMs, resolve));
+      else if (delayMs > 0) await sleep(clock, delayMs);
       await wal.write(batch);
     },
   };

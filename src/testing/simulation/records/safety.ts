@@ -5,6 +5,7 @@
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import type { Frame, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -149,7 +150,7 @@ export function checkReplica(
   try {
     checkInvariants(raft);
   } catch (error) {
-    const what = error instanceof Error ? error.message : String(error);
+    const what = messageOf(error);
     throw new ViolationError('The invariants of a replica hold', what, partitionId, error);
   }
   const replica = { safety, record, watch, raft };

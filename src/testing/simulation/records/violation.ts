@@ -2,6 +2,7 @@
 // it, and the run ends there with a report.
 
 import { inspect } from 'node:util';
+import { stackOf } from '../../../base/thrown.ts';
 
 /** A safety, liveness or user's rule does not hold. */
 export class ViolationError extends Error {
@@ -36,6 +37,6 @@ export function callUsers<Value>(what: string, call: () => Value): Value {
 /** Turns any thrown value into a violation. */
 export function asViolation(error: unknown): ViolationError {
   if (error instanceof ViolationError) return error;
-  const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  const what = stackOf(error);
   return new ViolationError('Nothing throws but what the rules allow', what, undefined, error);
 }

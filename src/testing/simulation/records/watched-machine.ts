@@ -7,6 +7,7 @@ import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { Random } from '../../../base/random.ts';
+import { sleep } from '../../../base/sleep.ts';
 import type {
   CommittedEntry,
   KeyRange,
@@ -125,7 +126,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   async function pause(ms: number): Promise<void> {
     if (ms === Infinity) await options.stallEnd();
-    await new Promise<void>((resolve) => clock.setTimer(ms === Infinity ? 0 : ms, resolve));
+    await sleep(clock, ms === Infinity ? 0 : ms);
   }
 
   function checkInvariant(): void {

@@ -3,6 +3,7 @@
 
 import { must } from '../../../../base/assert.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
+import { sleep } from '../../../../base/sleep.ts';
 import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import { type Clients, pause, think } from '../../clients/clients.ts';
@@ -160,7 +161,7 @@ function processOf(world: World, life: Life): ModelProcess {
     random: streamOf(world.settings.seed, `actor ${seat.nodeId} ${life.number}`),
     end,
     over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
-    sleep: (ms) => new Promise((resolve) => clock.setTimer(ms, resolve)),
+    sleep: (ms) => sleep(clock, ms),
     machine: (partitionId) => life.machines.get(partitionId)?.inner,
   };
 }
