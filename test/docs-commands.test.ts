@@ -29,13 +29,13 @@ const sessionMsMax = 120_000;
 const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 
 for (const [file, subject] of [
-  ['secure-a-cluster', 'a secure cluster'],
-  ['change-members', 'growing, replacing and moving'],
+  ['security', 'a secure cluster'],
+  ['members', 'growing, replacing and moving'],
   ['partitions', 'splitting and merging'],
 ] as const) {
   test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
     await inDirectory(async (directory) => {
-      const page = await withFreePorts(read(`docs/guides/${file}.md`));
+      const page = await withFreePorts(read(`docs/operate/${file}.md`));
       await checkCommands(directory, fencesOf(page));
     });
   });

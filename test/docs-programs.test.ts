@@ -1,4 +1,4 @@
-// The programs of the documentation run. In `docs/guides` a fence ```ts run is code that runs: all of them on one page are
+// The programs of the documentation run. In a guide, a fence ```ts run is code that runs: all of them on one page are
 // one program, in their order, and the page's ```text output fences are what it prints. A fence ```ts file=NAME is a file
 // that a test of its own runs. (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built
 // package: `npm test` builds first.
@@ -6,7 +6,6 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { globSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import path from 'node:path';
@@ -17,23 +16,23 @@ import { singleServer } from './server/in-process.ts';
 import {
   endOf,
   fencesOf,
+  guides,
   inDirectory,
   read,
-  root,
   runProgram,
   withFreePorts,
 } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 
-const guides = globSync('docs/guides/**/*.md', { cwd: root }).sort();
 const pages = [...guides, 'docs/reference/security.md', 'docs/reference/client.md'];
 
 /** Guides with fragments that are compiled only. */
-const withFragments = /\/(?:backup|discovery|partitions|simulate-your-service|state-machines)\.md$/;
+const withFragments =
+  /\/(?:backup-and-recovery|discovery|partitions|simulate-your-service|state-machines)\.md$/;
 /** Files of the guides that a test of their own runs. */
 const filesWithTest: readonly string[] = [
-  'docs/guides/first-service.md file=counter.ts',
-  'docs/guides/secure-a-cluster.md file=leader.mjs',
+  'docs/operate/security.md file=leader.mjs',
+  'docs/start/first-service.md file=counter.ts',
 ];
 
 test('every example of the guides is run', () => {
@@ -72,7 +71,7 @@ for (const guide of pages) {
 }
 
 test('the service of the first guide serves from three processes, survives a kill, and ends in order under load', async () => {
-  const [file] = fencesOf(read('docs/guides/first-service.md')).filter(
+  const [file] = fencesOf(read('docs/start/first-service.md')).filter(
     ({ mark }) => mark === 'file=counter.ts',
   );
   assert.ok(file, 'the guide has the file counter.ts');

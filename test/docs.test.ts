@@ -21,9 +21,7 @@ import { handshakeWith } from '../src/transport/protocol/handshake.ts';
 import { securityOptionTables } from '../src/transport/security/security-options.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { KeyKind } from '../src/wal/rocksdb/keys.ts';
-import { fencesOf, linksOf, read, root } from './support/pages.ts';
-
-const guides = globSync('docs/guides/*.md', { cwd: root }).sort();
+import { fencesOf, guides, linksOf, read, root } from './support/pages.ts';
 
 test('every mark of a fence in the guides is one that is understood', () => {
   const strange = guides.flatMap((guide) =>
@@ -67,7 +65,7 @@ test('a reader who follows links from the README comes to every page', () => {
 });
 
 test('the page about troubleshooting names log events and error codes that exist', () => {
-  const page = read('docs/guides/troubleshooting.md');
+  const page = read('docs/operate/troubleshooting.md');
   const sources = globSync('src/{node,server,transport,discovery}/**/*.ts', { cwd: root });
   const source = sources.map(read).join('');
   const names = [...page.matchAll(/`([a-z]+(?:-[a-z]+)+)`/g)].map(([, name = '']) => name);

@@ -1,4 +1,4 @@
-# Three nodes on one machine. See docs/guides/containers.md.
+# Three nodes on one machine. See docs/operate/containers.md.
 name: kommander
 
 x-node: &node

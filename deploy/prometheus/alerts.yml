@@ -1,4 +1,4 @@
-# Alerts for clusters of Kommander, with one job per cluster. See docs/guides/monitoring.md.
+# Alerts for clusters of Kommander, with one job per cluster. See docs/operate/monitoring.md.
 # The unit in a name is optional, because OpenTelemetry's Prometheus exporter for JavaScript adds none.
 groups:
   # The nodes name the cause and the severity. `subject` is the node at fault.

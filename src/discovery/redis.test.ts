@@ -159,7 +159,7 @@ test('redis: the rights in the documentation are those that are needed, and no m
   skip,
   timeout: 60_000,
 }, async () => {
-  const guide = readFileSync(new URL('../../docs/guides/discovery.md', import.meta.url), 'utf8');
+  const guide = readFileSync(new URL('../../docs/operate/discovery.md', import.meta.url), 'utf8');
   const rule = /ACL SETUSER orders on >PASSWORD (.*)/.exec(guide)?.[1] ?? '';
   await using redis = await startRedis();
   await redis.command('ACL', 'SETUSER', 'orders', 'on', '>p@ss/w%rd', ...rule.split(' '));

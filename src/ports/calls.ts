@@ -22,7 +22,7 @@ export interface ProposeAnswer {
   readonly resultJson: string | undefined;
 }
 
-/** How recent the state of a read must be, strongest first (docs/guides/reads.md). */
+/** How recent the state of a read must be, strongest first (docs/build/reads.md). */
 export const consistencies = ['linearizable', 'lease', 'bounded', 'local'] as const;
 export type Consistency = (typeof consistencies)[number];
 

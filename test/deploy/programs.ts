@@ -49,7 +49,7 @@ export async function soon<Result>(
 
 /** The first block of commands below a heading. */
 export function guideCommands(guide: string, heading: string): string {
-  const text = readFileSync(path.join(projectRoot, `docs/guides/${guide}.md`), 'utf8');
+  const text = readFileSync(path.join(projectRoot, `docs/operate/${guide}.md`), 'utf8');
   const section = text.split('\n## ').find((each) => each.startsWith(`${heading}\n`));
   return must(/```sh\n(.*?)```/s.exec(section ?? '')?.[1], `${guide} has commands in ${heading}`);
 }

@@ -50,7 +50,7 @@ test('GET /metrics has the metrics of the node and the process', async (t) => {
     promtool(['check', 'metrics'], page);
   });
   await t.test('alerts, dashboard and guide name no others', () => {
-    const texts = alerts + dashboard + read('docs/guides/monitoring.md');
+    const texts = alerts + dashboard + read('docs/operate/monitoring.md');
     for (const name of new Set(texts.match(/\b(?:kommander|process|nodejs)_\w+/g)))
       assert.match(page, new RegExp(`^# TYPE ${name} (?:counter|gauge)$|^${name}\\{`, 'm'));
   });

@@ -1,7 +1,7 @@
 // The documentation as tests take it: its pages, their fenced code, and a place where that runs as a user's does.
 
 import { type ChildProcess, execFile, spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
@@ -9,6 +9,11 @@ import { freePorts } from './ports.ts';
 
 /** Of the package. */
 export const root: string = path.join(import.meta.dirname, '../..');
+
+/** The pages of the parts Start, Build and Operate. */
+export const guides: readonly string[] = globSync('docs/{start,build,operate}/*.md', {
+  cwd: root,
+}).sort();
 
 export interface Fence {
   readonly language: string;

@@ -1,5 +1,5 @@
 // One cluster of three processes that uses all stored features of its release. Under load it is upgraded node by node,
-// downgraded, and upgraded again, as docs/guides/upgrade.md says. Then the cluster uses sessions, and a node of the earlier release joins it, if that release can join.
+// downgraded, and upgraded again, as docs/operate/upgrade.md says. Then the cluster uses sessions, and a node of the earlier release joins it, if that release can join.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -25,13 +25,13 @@ export interface NodeOptions {
    */
   readonly advertise?: Endpoint;
   /**
-   * [All first members](docs/guides/discovery.md), including this node; the same on every node.
+   * [All first members](docs/operate/discovery.md), including this node; the same on every node.
    * They form the cluster as soon as all have connected. Ids are enough if `discovery` finds the
    * endpoints. Default: the stored members, or the nodes of `staticDiscovery({ … })`.
    */
   readonly members?: Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
   /**
-   * Instead of `members`: a node with an empty store [joins](docs/guides/change-members.md) the
+   * Instead of `members`: a node with an empty store [joins](docs/operate/members.md) the
    * cluster that it finds at these endpoints or by `discovery`; one member is enough. `true` means
    * discovery alone. Later starts use the endpoints only to find members that have moved.
    */
@@ -61,7 +61,7 @@ export interface NodeOptions {
    */
   readonly keyRouting?: KeyRouting;
   /**
-   * [Voters of each partition](docs/guides/balance.md); 0 means all nodes. The option counts until
+   * [Voters of each partition](docs/operate/balance.md); 0 means all nodes. The option counts until
    * the cluster has a factor, which `setBalance` changes. Range: 0 to 1,024. Default: 0.
    */
   readonly replicationFactor?: number;
@@ -86,7 +86,7 @@ export interface NodeOptions {
   /** Creates the state machine of a partition (1 … n). Without it, only the log is replicated. */
   readonly stateMachine?: (partitionId: PartitionId) => StateMachine;
   /**
-   * Runs log, network and elections in a [thread of their own](docs/guides/worker-thread.md), so
+   * Runs log, network and elections in a [thread of their own](docs/build/worker-thread.md), so
    * that the node keeps leading while the application computes. Default: `false`.
    */
   readonly worker?: boolean;
@@ -159,7 +159,7 @@ export interface NodeOptions {
    */
   readonly proposalTimeoutMs?: number;
   /**
-   * Milliseconds for which a leader remembers an [idempotency key](docs/guides/retries.md) or the
+   * Milliseconds for which a leader remembers an [idempotency key](docs/build/retries.md) or the
    * decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
    */
   readonly sessionMs?: number;
@@ -169,7 +169,7 @@ export interface NodeOptions {
    */
   readonly sessionsMax?: number;
   /**
-   * Refuses the features that would end the [way back](docs/guides/upgrade.md#keep-the-way-back) to
+   * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back) to
    * this generation of releases. Range: 1 to 6. Default: 6.
    */
   readonly holdGeneration?: number;
@@ -198,7 +198,7 @@ export interface NodeOptions {
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
    * Bytes of log since the last checkpoint after which the leader [creates
-   * one](docs/guides/state-machines.md#how-long-the-log-gets), if its last snapshot is not larger;
+   * one](docs/build/state-machines.md#how-long-the-log-gets), if its last snapshot is not larger;
    * 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
@@ -214,7 +214,7 @@ export interface NodeOptions {
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
-   * Whether writes that may add data are refused when this node's [memory](docs/guides/memory.md)
+   * Whether writes that may add data are refused when this node's [memory](docs/operate/memory.md)
    * is nearly full, and a state that does not fit is not restored. Default: `true`.
    */
   readonly memoryGuard?: boolean;
@@ -234,7 +234,7 @@ export interface NodeOptions {
    */
   readonly memoryGauge?: MemoryGauge;
   /**
-   * Whether this node [compares replicas](docs/guides/compare-replicas.md) without being asked.
+   * Whether this node [compares replicas](docs/operate/compare-replicas.md) without being asked.
    * Default: `true`.
    */
   readonly compareReplicas?: boolean;
