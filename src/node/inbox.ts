@@ -16,7 +16,7 @@ import { handleCallResponse } from './peers/calls.ts';
 import { noteHeard, tryNoteConnected } from './peers/contact.ts';
 import { isConnected } from './peers/table.ts';
 import { noteLeaderPosition } from './replica/lag/lagging.ts';
-import { releasePeer } from './replica/loop/lost-peers.ts';
+import { losePeer } from './replica/loop/lost-peers.ts';
 import { showsLostLog } from './replica/membership/denials.ts';
 import {
   handlePropose,
@@ -204,5 +204,5 @@ export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): v
   }
   if (!isConnected(host.peers, peer)) return;
   host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
-  releasePeer(host.replicas, peer);
+  losePeer(host.replicas, peer);
 }

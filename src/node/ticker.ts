@@ -8,30 +8,18 @@ import { tickMap } from './control/partitions/upkeep.ts';
 import { tickTime } from './control/time/agreement.ts';
 import type { Host } from './host.ts';
 import { expireCalls } from './peers/calls.ts';
-import { tickComparisons } from './replica/comparison/schedule.ts';
-import { tickSurveys } from './replica/lag/surveys.ts';
-import { transferWhileFull, yieldIfStalled } from './replica/leadership/giving-up.ts';
 import { tickLedgers } from './replica/ledger/expiry.ts';
-import { sweepPartitions, tickPartitions } from './replica/loop/partition-ticks.ts';
-import { sumUpMassEvents } from './replica/mass-events.ts';
+import { sweepPartitions } from './replica/loop/partition-ticks.ts';
+import { tickCores, tickUpkeep } from './replica/loop/tick.ts';
 import { checkVoters } from './replica/membership/two-voters.ts';
 import { tickMemory } from './replica/memory/measuring.ts';
-import { proposeDueCheckpoints } from './replica/snapshots/checkpoints.ts';
 import { askForSizes } from './replica/snapshots/quota.ts';
-import { tickSnapshotReceives } from './replica/snapshots/receiving.ts';
-import { compactBehindFollowers } from './replica/snapshots/retention.ts';
-import { tickSnapshotSends } from './replica/snapshots/sending.ts';
-import { tickSnapshotServes } from './replica/snapshots/serving.ts';
-import { flushLazyHardStates, retryWrite } from './replica/storage/writer.ts';
-import { releaseOverdue } from './replica/ticks/pacing.ts';
-import { reviewExchanges, sendPulses } from './replica/ticks/pulses.ts';
+import { retryWrite } from './replica/storage/writer.ts';
 import { tickHistory } from './services/diagnosis/history.ts';
 import { followProviders } from './services/metrics/open-telemetry.ts';
 import { nowMs } from './shared/context.ts';
 import { noteDuration, renewSamplers } from './shared/telemetry/probes.ts';
 
-/** Ticks between two writes of commit indexes that wait for an idle disk. */
-const lazyFlushTicks = 20;
 /** From this lateness on, in ticks, waiting input is processed before the tick. */
 const lateTicks = 2;
 
@@ -84,24 +72,9 @@ function tickAll(host: Host, latenessMs: number): void {
   expireCalls(host.peers);
   retryWrite(host.replicas);
   if (host.node.state === 'running' || host.node.state === 'closing') {
-    reviewExchanges(host.replicas);
-    releaseOverdue(host.replicas);
-    tickSurveys(host.replicas);
-    tickPartitions(host.replicas);
-    sendPulses(host.replicas);
-    if (host.node.tickCount % host.settings.electionTicks === 0) {
-      tellSynced(host.control);
-      sumUpMassEvents(host.replicas);
-      compactBehindFollowers(host.replicas);
-    }
-    tickSnapshotSends(host.replicas);
-    tickSnapshotServes(host.replicas);
-    tickSnapshotReceives(host.replicas);
-    proposeDueCheckpoints(host.replicas);
-    tickComparisons(host.replicas);
-    yieldIfStalled(host.replicas, latenessMs);
-    transferWhileFull(host.replicas);
-    if (host.node.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host.replicas);
+    tickCores(host.replicas);
+    if (host.node.tickCount % host.settings.electionTicks === 0) tellSynced(host.control);
+    tickUpkeep(host.replicas, latenessMs);
   }
   sweepPartitions(host.replicas);
   tickHistory(host.services, latenessMs);

@@ -28,8 +28,8 @@ import {
   parseCrashReport,
 } from '../../src/node/replica/crash-reports/crash-report-file.ts';
 import {
-  decodeLeaderQuestion,
-  encodeLeaderQuestion,
+  decodeMembersRequest,
+  encodeMembersRequest,
 } from '../../src/node/replica/membership/members-answer.ts';
 import {
   type BackupFrame,
@@ -273,11 +273,11 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'leader-question',
-    covers: ['node/replica/membership/members-answer.ts#decodeLeaderQuestion'],
+    covers: ['node/replica/membership/members-answer.ts#decodeMembersRequest'],
     form: 'bytes',
-    samples: [encodeLeaderQuestion({ settles: true, successor: 'b' })],
-    decode: decodeLeaderQuestion,
-    encode: encodeLeaderQuestion,
+    samples: [encodeMembersRequest({ settles: true, successor: 'b' })],
+    decode: decodeMembersRequest,
+    encode: encodeMembersRequest,
     throws: ['MalformedBytesError'],
     bytesPerByte: 16,
   }),

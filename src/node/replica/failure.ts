@@ -1,5 +1,4 @@
-// Stops a replica after a failure. Waiting callers get an error, and the cause is logged with its
-// crash report.
+// Ends a replica that has failed or was removed, and answers its waiting callers. A failure is logged with its crash report.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -85,7 +84,7 @@ export function failCallers(
 export function failCallersOfRemoved(replicas: Replicas, partition: Partition): void {
   const refusal = noReplica(replicas, partition);
   const unknown = outcomeUnknown(partition, "this node's replica was removed");
-  // The leader refuses the others, so their callers may try elsewhere.
+  // The leader refuses the writes that were forwarded already, so their callers may try elsewhere.
   failUnforwarded(replicas, partition, unknown, refusal);
   failReads(partition, refusal);
   wakeFeeds(partition);

@@ -1,10 +1,12 @@
 // The table of the partitions of a node, and what many parts ask about them.
 
+import { KommanderError } from '../../base/errors.ts';
 import { unknownPartition } from '../../cluster/map-commands.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { shrink, skipElectionTimeout } from '../../raft/raft.ts';
+import type { ReplicaId } from '../../raft/types.ts';
 import { Role } from '../../raft/types.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
@@ -58,4 +60,14 @@ export const uncrowdedPartitionsMax = 256;
 /** Whether the node has so many partitions that each must save memory, heartbeats and lines of the log. */
 export function isCrowded(replicas: Replicas): boolean {
   return replicas.partitions.size > uncrowdedPartitionsMax;
+}
+
+/** The present replica id of a member. @throws UNKNOWN_NODE */
+export function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
+  const replica = replicas.peers.replicaIds.get(nodeId);
+  if (replica !== undefined) return replica;
+  throw new KommanderError(
+    `"${nodeId}" is not a member; the members are ${[...replicas.peers.replicaIds.keys()].join(', ')}`,
+    { code: 'UNKNOWN_NODE', details: { nodeId } },
+  );
 }

@@ -1,4 +1,4 @@
-// The functions of the loop that every component needs: scheduling a turn, calling a core, and sending its messages.
+// The functions of the loop that every part needs: scheduling a turn, calling a core, and sending its messages.
 
 import { nextTurn } from '../../base/sleep.ts';
 import { Lane } from '../../ports/transport.ts';
@@ -16,14 +16,14 @@ export function markDirty(replicas: Replicas, partition: Partition): void {
   scheduleTurn(replicas);
 }
 
-/** The same, if there is work. Asking now is cheaper than a visit later, when the partition has left the processor's cache. */
+/** Calls `markDirty` if the partition has work. Checking now is cheaper than a visit later, when the partition has left the processor's cache. */
 export function markIfWorking(replicas: Replicas, partition: Partition): void {
   const { raft, proposals, reads } = partition;
   if (hasReady(raft) || proposals.queue.length > 0 || reads.queued.length > 0)
     markDirty(replicas, partition);
 }
 
-/** Makes the timer visit the partition, for as long as that is needed. */
+/** Makes the timer visit the partition, for as long as the partition needs ticks. */
 export function watch(replicas: Replicas, partition: Partition): void {
   if ((partition.listedIn & listBits.watched) !== 0) return;
   partition.listedIn |= listBits.watched;

@@ -36,6 +36,14 @@ export function limitsOf(
   return { deadlineMs: nowMs(shared) + timeoutMs, signal: signal ?? undefined };
 }
 
+/** The limits of a wait that the library begins itself, and that no signal ends. */
+export function limitsIn(
+  shared: Shared,
+  ms: number = shared.settings.proposalTimeoutMs,
+): WaitLimits {
+  return { deadlineMs: nowMs(shared) + ms, signal: undefined };
+}
+
 /** The default time for all attempts of a request that may be repeated. */
 export function retryingMs({ settings }: Shared): number {
   return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);

@@ -14,7 +14,7 @@ import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { noteAddress } from '../../peers/addresses.ts';
 import { ownReplicaId } from '../../peers/members.ts';
 import { addPeer, forgetPeer } from '../../peers/table.ts';
-import { releasePeer } from '../../replica/loop/lost-peers.ts';
+import { losePeer } from '../../replica/loop/lost-peers.ts';
 import type { ClusterMember } from '../../shared/api/node.ts';
 import type { Control } from '../state/context.ts';
 import { isOtherDirectory, noteAdmission, rejectDirectory, storeMembers } from './admissions.ts';
@@ -92,7 +92,7 @@ function adoptMembers(control: Control, roster: Roster): void {
   tellPeers(control);
   for (const [nodeId, replicaId] of control.peers.replicaIds) {
     if (!isRemoved(roster, replicaId)) continue;
-    releasePeer(control.replicas, nodeId);
+    losePeer(control.replicas, nodeId);
 
     forgetMember(control, nodeId);
   }

@@ -11,9 +11,9 @@ import { searchLeader } from '../../replica/leadership/leader-calls.ts';
 import {
   answerAsLeader,
   answerIn,
-  encodeLeaderQuestion,
+  encodeMembersRequest,
   type LeaderAnswer,
-  type LeaderQuestion,
+  type MembersRequest,
 } from '../../replica/membership/members-answer.ts';
 import { sendProposal } from '../../replica/proposals/proposals.ts';
 import type { Partition } from '../../replica/state/partition.ts';
@@ -104,7 +104,7 @@ export async function askLeader(
   operation: Operation,
   partition: Partition,
   asked: NodeId,
-  question: LeaderQuestion,
+  question: MembersRequest,
 ): Promise<Found | NoAnswer> {
   const { control } = operation;
   const limits = roundTripLimits(operation);
@@ -117,7 +117,7 @@ export async function askLeader(
         await answerAsLeader(control.replicas, partition, question, limits),
       );
     response = await waited<ProposeResponseItem>(limits, (wait) => {
-      const data = encodeLeaderQuestion(question);
+      const data = encodeMembersRequest(question);
       sendProposal(
         control.replicas,
         partition,

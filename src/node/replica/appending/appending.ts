@@ -1,4 +1,4 @@
-// Moves queued proposals into the leader's log. They stay in the queue until the core has taken them, so that each caller gets
+// Moves queued proposals into the leader's log, after the ledger and the fence of ranges have let them pass. Proposals stay in the queue until the core has taken them, so that each caller gets
 // exactly one answer even if the core throws.
 
 import { assert } from '../../../base/assert.ts';
@@ -16,14 +16,14 @@ import { mayStamp } from '../../shared/time/stamping.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/changes.ts';
 import { diskFull, dropped } from '../proposals/errors.ts';
-import { answerAppended } from '../proposals/forwarding.ts';
+import { answerForwarded } from '../proposals/forwarding.ts';
 import {
   awaitApplied,
   dequeue,
   isAbandoned,
   refuse,
-  release,
   rerouteQueue,
+  uncount,
 } from '../proposals/proposals.ts';
 import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
@@ -38,7 +38,7 @@ import { checkAppendable } from './refusals.ts';
 interface Batch {
   readonly payloads: OutgoingPayload[];
   bytes: number;
-  /** For each proposal: the position of its first entry in the run, why it is refused, or nothing if it was abandoned. */
+  /** For each proposal: the position of its first entry in the run, why it is refused, or undefined if its caller has given up. */
   readonly fates: (number | KommanderError | undefined)[];
 }
 
@@ -97,7 +97,7 @@ function tryAdd(
   const payloads = payloadsOf(partition, proposal, judged);
   let { bytes } = batch;
   for (const { byteLength } of payloads) bytes += byteLength;
-  // Counted as the core does: a message that ended inside a run would need a copy of it.
+  // Bytes are counted as the core counts them, because a message that ended inside a run would need a copy of the run.
   const overheadBytes = (batch.payloads.length + payloads.length) * entryOverheadBytes;
   if (batch.bytes > 0 && bytes + overheadBytes > replicas.settings.appendBytesMax) return false;
   if (!hasRoomFor(partition.raft, bytes)) return false;
@@ -149,13 +149,14 @@ function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates
     const proposal = taken[at] as Proposal;
     isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
     const fate = refusal ?? fates[at];
-    if (fate === undefined) release(partition, proposal);
+    if (fate === undefined) uncount(partition, proposal);
     else if (typeof fate !== 'number') refuse(replicas, partition, proposal, fate);
     else if (proposal.origin.kind !== 'peer')
       awaitApplied(partition, proposal, firstIndex + fate, term);
     else {
-      release(partition, proposal);
-      answerAppended(replicas, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
+      uncount(partition, proposal);
+      const appended = { firstIndex: firstIndex + fate, term };
+      answerForwarded(replicas, partition, proposal.origin, { appended });
     }
   }
   if (raft.log.lastIndex >= firstIndex)

@@ -25,7 +25,7 @@ import { countBeforePause, runDuePause } from '../pauses.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
-import { releaseReads } from '../reads/reads.ts';
+import { settleReads } from '../reads/reads.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { restoreState } from '../snapshots/restoring.ts';
@@ -277,7 +277,7 @@ function finish(
 function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
   partition.applying.lastApplied = Math.max(partition.applying.lastApplied, index);
   noteChanged(replicas, partition);
-  releaseReads(partition);
+  settleReads(partition);
   wakeFeeds(partition);
   settleMembershipWaits(replicas, partition);
   if (

@@ -1,8 +1,8 @@
-// One attempt of a request: through this node's replica or, if that is missing or lags, by a call to the leader.
+// Makes one attempt of a request to the ledger: through this node's replica or, if the replica is missing or lags, by a call to the leader.
 
 import { block, flag, optional, record, whole } from '../../../base/codec.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
+import { checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { decodeLedgerRequest, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
@@ -14,7 +14,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Addressed } from './remote.ts';
-import { addressed } from './remote.ts';
+import { addressed, addressOf } from './remote.ts';
 import { checkServing } from './requests.ts';
 
 export async function askHere(
@@ -33,17 +33,8 @@ export async function askThere(
   partition: Partition,
   { payload, rangeVersion, limits }: Attempt,
 ): Promise<Outcome> {
-  const request = {
-    partitionId: partition.id,
-    rangeVersion,
-    timeoutMs: restMs(replicas, limits),
-    bytes: payload.data,
-  };
-  const outcome = await callLeader(replicas, partition, {
-    topic: ledgerTopic,
-    request,
-    limits,
-  });
+  const request = { ...addressOf(replicas, partition, rangeVersion, limits), bytes: payload.data };
+  const outcome = await callLeader(replicas, partition, { topic: ledgerTopic, request, limits });
   const place = outcome.receipt?.place;
   if (place?.partitionId === partition.id) noteShown(replicas, partition, place.index);
   return outcome;

@@ -1,4 +1,4 @@
-// Writes, queries and transfers of leadership of a node whose replica is missing or lags. It cannot apply an entry itself, so
+// Writes, queries and transfers of leadership of a node whose replica is missing or lags. Such a node cannot apply an entry itself, so
 // the leader does all of the work and sends the result.
 
 import { utf8Text } from '../../../base/bytes.ts';
@@ -59,13 +59,22 @@ export const addressed: Readonly<Record<keyof Addressed, Codec<number>>> = {
   rangeVersion: whole,
   timeoutMs: whole,
 };
+export function addressOf(
+  replicas: Replicas,
+  { id }: Partition,
+  rangeVersion: number,
+  limits: WaitLimits,
+): Addressed {
+  return { partitionId: id, rangeVersion, timeoutMs: restMs(replicas, limits) };
+}
+
 /** Above the entries of the largest batch. */
 const entriesMax = 2_097_152;
 
-/** A replica that is on its way out takes no more: it might never learn the outcome. */
+/** A replica that is on its way out takes no more calls, because it might never learn their outcomes. */
 export function isServedHere(replicas: Replicas, partition: Partition): boolean {
   if (hasReplica(partition) && isStaying(partition.raft, partition.raft.id)) return true;
-  // A node that has got the parent after its split would wait in vain for a placed partition.
+  // Only a partition that is on every node is sure to come from its parent here; for a placed one, the node might wait in vain.
   const isComing =
     isEverywhere(replicas.cluster.map, partition.id) &&
     awaitedParent(replicas, partition) !== undefined;
@@ -103,17 +112,9 @@ export async function writeThere(
   rangeVersion: number,
 ): Promise<CommitResult> {
   const entries = write.payloads.map(({ type, data }) => ({ type: utf8Text(type), data }));
-  const request = {
-    partitionId: partition.id,
-    rangeVersion,
-    timeoutMs: restMs(replicas, write),
-    entries,
-  };
-  const commit = await callLeader(replicas, partition, {
-    topic: writeTopic,
-    request,
-    limits: write,
-  });
+  const request = { ...addressOf(replicas, partition, rangeVersion, write), entries };
+  const call = { topic: writeTopic, request, limits: write };
+  const commit = await callLeader(replicas, partition, call);
   noteShown(replicas, partition, commit.index);
   const results = unpackResults(partition.machine, commit.result, { ...request, ...commit });
   return { ...commit, result: write.isBatch ? results : results[0] };
@@ -150,9 +151,7 @@ export async function queryThere(
 ): Promise<ReadAnswer> {
   const { rangeVersion, consistency, maxStalenessMs } = read;
   const request = {
-    partitionId: partition.id,
-    rangeVersion,
-    timeoutMs: restMs(replicas, read),
+    ...addressOf(replicas, partition, rangeVersion, read),
     isLocal: consistency === 'local',
     consistency,
     maxStalenessMs: maxStalenessMs === undefined ? undefined : Math.floor(maxStalenessMs),

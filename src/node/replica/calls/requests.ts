@@ -33,13 +33,13 @@ export interface RoutedRead extends Read {
   readonly rangeVersion: number;
 }
 
-/** Field by field: a spread would cost more than a whole read that needs no message. */
+/** Copies field by field, because a spread would cost more than a whole read that needs no message. */
 export function routedRead(read: Read, rangeVersion: number, mayMove = false): RoutedRead {
   const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
   return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, mayMove, rangeVersion };
 }
 
-/** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */
+/** @throws NO_REPLICA unless this node has a replica or is about to get one; the error that has stopped the replica */
 export function checkServing(replicas: Replicas, partition: Partition): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
   if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
@@ -56,7 +56,7 @@ export function writeHere(
   probe?: Probe,
 ): Promise<CommitResult> {
   checkServing(replicas, partition);
-  // As `waited`, with one closure less.
+  // This is `waited` written out, which saves a closure per write.
   return new Promise((resolve, reject) => {
     const wait = new Wait<CommitResult>(resolve, reject, write, probe);
     if (wait.isSettled) return;
@@ -144,8 +144,7 @@ async function answerOf(
   signal: AbortSignal | undefined,
 ): Promise<Uint8Array> {
   const runQuery = async (): Promise<unknown> => await machine.query?.(query);
-  const answer = await new Promise<unknown>((resolve, reject) => {
-    const wait = new Wait(resolve, reject, { deadlineMs: Number.POSITIVE_INFINITY, signal });
+  const answer = await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
     runQuery().then(
       (given) => wait.succeed(given),
       (error: unknown) => wait.fail(refused('query', error)),

@@ -35,7 +35,7 @@ export function checkedOnce(options: WriteOptions): Once | undefined {
   };
 }
 
-/** UTF-8 would make equal keys of different ones with half a surrogate pair. */
+/** A key must be well formed, because UTF-8 encodes all halves of surrogate pairs alike, which would make different keys equal. */
 function isKey(key: unknown): boolean {
   return (
     typeof key === 'string' &&

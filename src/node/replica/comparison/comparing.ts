@@ -1,5 +1,4 @@
-// The leader's side of a comparison. It names the end of its log, and every replica takes its sample when it has applied exactly
-// that. The request travels ahead of later entries, so a replica is rarely past the index. Nothing is written to the log: a
+// The leader's side of a comparison. The leader names the end of its log, and every replica takes its sample when it has applied exactly that index. The request travels ahead of later entries, so a replica is rarely past the index. Nothing is written to the log: a
 // comparison wakes no partition, needs no room on a disk, and is invisible to earlier releases.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
@@ -89,7 +88,7 @@ async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): 
   };
 }
 
-/** Writes go on between the outlines. If they end the difference on the way, the path leads only as far as it was followed. */
+/** Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if one ends the difference, the path ends where the search has got to. */
 async function differingPath(work: Work, pair: readonly NodeId[]): Promise<string | undefined> {
   if (work.partition.machine?.stateOutline === undefined) return undefined;
   let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
@@ -163,7 +162,7 @@ async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<
 
 export const earlierRelease = 'it runs an earlier release, which does not compare replicas';
 
-/** A replica answers within an election timeout, if only that it is not ready. */
+/** A replica answers within an election timeout, even if only to say that its sample is not ready. */
 function callDeadlineMs(replicas: Replicas): number {
   return nowMs(replicas) + replicas.settings.electionMs + replicas.settings.proposalTimeoutMs;
 }

@@ -1,4 +1,4 @@
-// A replica's side of a comparison: it pauses at the index that it is told, and takes a digest or an outline of its state there.
+// A replica's side of a comparison: the replica pauses at the index that the leader names, and takes a digest or an outline of its state there.
 
 import { createHash } from 'node:crypto';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
@@ -25,14 +25,14 @@ import { takingTurns } from '../turns.ts';
 
 /** A state is small if the pieces of its digest have at most this many bytes. */
 export const smallBytesMax = 4_194_304;
-/** The samples that a replica keeps. A further one replaces the oldest. */
+/** The samples that a replica keeps. A further sample replaces the oldest. */
 export const samplingsMax = 8;
-/** Bytes of digests that nobody has asked for, per millisecond: about 2 % of a processor for typed state. */
+/** Bytes of automatic digests per millisecond: about 2 % of a processor for typed state. */
 const automaticBytesPerMs = 1_024;
-/** The unused share of this time may be spent at once. */
+/** Automatic digests may save up their share of the processor for this long, and spend it at once. */
 const savedMsMax = 60_000;
 const outlineBytesMax = 65_536;
-/** An empty piece of a digest stands for the work of so many bytes. */
+/** An empty piece of a digest stands for the work of this many bytes. */
 const emptyPieceBytes = 65_536;
 const noDigest =
   'its state machine gives no digest at present: its keys are being moved, or it has a stateCodec and a large state';
@@ -78,7 +78,7 @@ export const sampleTopic: Topic<SampleRequest, Sample, Replicas> = {
   },
 };
 
-/** Begins the sample, unless that was done before. */
+/** Begins the sample, unless an earlier request has begun it. */
 export function sampleOf(
   replicas: Replicas,
   partition: Partition,
@@ -103,7 +103,7 @@ export function sampleOf(
   return sample;
 }
 
-/** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
+/** Answers `pending` after an election timeout, and the caller asks again. So a call that gets no answer in time always means a node that does not respond. */
 async function withinElection(replicas: Replicas, sample: Promise<Sample>): Promise<Sample> {
   const { promise: pending, resolve } = Promise.withResolvers<Sample>();
   const timer = replicas.settings.clock.setTimer(replicas.settings.electionMs, () =>
@@ -185,7 +185,7 @@ async function outlineOf(
   return isWhole ? Buffer.concat(pieces) : { kind: 'large' };
 }
 
-/** @param use returns whether it wants more @returns whether it has always done so @throws StateStreamError */
+/** @param use returns whether it wants more pieces @returns whether `use` has wanted all pieces @throws StateStreamError */
 async function readPieces(
   replicas: Replicas,
   source: unknown,

@@ -3,18 +3,20 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import { callLeader } from '../leadership/leader-calls.ts';
 import { isLeading } from '../replicas.ts';
 import { comparisonsOf, type Due } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Partition } from '../state/partition.ts';
+import { isRunning } from '../state/partition.ts';
 import { compareReplicas, compareTopic, verifyMsMax } from './comparing.ts';
 import { checkpointComparisonId, sampleOf } from './sampling.ts';
 
-/** From a write to its comparison. A follower waits as long again before it asks. */
+/** The time from a write to its comparison. A follower waits as long again before it asks. */
 export const comparisonDelayMs = 25_000;
-/** For a comparison of a small state. Replicas that are further behind are left out, and ask later. */
+/** The time limit for a comparison of a small state. Replicas that are further behind are left out, and ask later. */
 const smallMsMax = 5_000;
 /** Comparisons after writes that a node runs at a time, and begins in one tick. */
 const runningMax = 64;
@@ -57,8 +59,7 @@ export function tickComparisons(replicas: Replicas): void {
     if (comparisons.runningCount >= runningMax) return;
     comparisons.due.delete(id);
     const partition = replicas.partitions.get(id);
-    if (partition !== undefined && hasReplica(partition) && partition.stopped === undefined)
-      begin(replicas, partition, due);
+    if (partition !== undefined && isRunning(partition)) begin(replicas, partition, due);
   }
 }
 
@@ -66,21 +67,14 @@ function begin(replicas: Replicas, partition: Partition, { lastIndex, awaitedInd
   const { comparisons } = replicas;
   const { comparedIndex, isLarge } = comparisonsOf(comparisons, partition.id);
   if (comparedIndex >= lastIndex || isLarge) return;
-  const deadlineMs = nowMs(replicas) + smallMsMax;
+  const limits = limitsIn(replicas, smallMsMax);
   if (isLeading(replicas, partition)) {
-    run(
-      replicas,
-      partition,
-      compareReplicas({ replicas, partition, deadlineMs }, { kind: 'write' }),
-    );
+    const work = { replicas, partition, deadlineMs: limits.deadlineMs };
+    run(replicas, partition, compareReplicas(work, { kind: 'write' }));
   } else if (comparedIndex < (awaitedIndex ?? 0)) {
     const request = { partitionId: partition.id, timeoutMs: smallMsMax, isOnlyIfSmall: true };
-    const limits = { deadlineMs, signal: undefined };
-    run(
-      replicas,
-      partition,
-      callLeader(replicas, partition, { topic: compareTopic, request, limits }),
-    );
+    const call = { topic: compareTopic, request, limits };
+    run(replicas, partition, callLeader(replicas, partition, call));
   } else {
     const atMs = nowMs(replicas) + comparisonDelayMs;
     comparisons.due.set(partition.id, { lastIndex, atMs, awaitedIndex: lastIndex });

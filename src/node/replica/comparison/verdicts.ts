@@ -33,7 +33,7 @@ export function replicaNodes(replicas: Replicas, { raft }: Partition): NodeId[] 
   return nodesOf(replicas.peers, [...raft.progress.keys()]);
 }
 
-/** Whether both have the same groups, in any order. */
+/** Whether both verdicts have the same groups, in any order. */
 export function areAlike(one: Pick<Verdict, 'groups'>, other: Verdict | undefined): boolean {
   const shown = ({ groups }: Pick<Verdict, 'groups'>): string =>
     groups.map(String).sort().join(' ');
@@ -78,25 +78,19 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
   replicas.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
   if (groups.length > 1) {
     known.difference = verdict;
+    const fields = { ...verdict };
     if (!areAlike(verdict, difference))
-      observeMassEvent(replicas, {
-        level: 'error',
-        name: 'replicas-differ',
-        fields: { ...verdict },
-      });
+      observeMassEvent(replicas, { level: 'error', name: 'replicas-differ', fields });
     return;
   }
-  // Those that are equal now may have been so before, while another one, which has not answered, differs.
+  // The replicas that are equal now may have been equal before too, while a replica that has not answered still differs.
   const isUnanswered = (group: readonly NodeId[]): boolean =>
     !group.some((nodeId) => compared.includes(nodeId));
   if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))
     return;
   known.agreedIndex = index;
   known.difference = undefined;
+  const fields = { partitionId, index };
   if (difference !== undefined)
-    observeMassEvent(replicas, {
-      level: 'info',
-      name: 'replicas-agree',
-      fields: { partitionId, index },
-    });
+    observeMassEvent(replicas, { level: 'info', name: 'replicas-agree', fields });
 }

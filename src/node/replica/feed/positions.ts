@@ -1,5 +1,5 @@
-// Finds the place in a log for an index that a consumer has kept, and refuses one from a history that this cluster does not
-// continue (`formation/gaps.ts`).
+// Finds the place in a log for an index that a consumer has kept, and refuses an index from a history that this cluster does not
+// continue (`shared/formats/gaps.ts`).
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +7,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { storedIndex } from '../../shared/formats/gaps.ts';
 import type { Partition } from '../state/partition.ts';
 
-/** A feed may begin in the future. In a cluster with gaps, one that begins further ahead than this is from another cluster. */
+/** A feed may begin in the future. In a cluster with gaps, a feed that begins further ahead than this is from another cluster. */
 export const aheadEntriesMax = 4_294_967_296;
 
 /** A node may have dropped a merged partition that its peers still serve. */
@@ -15,7 +15,7 @@ type Log = Pick<Partition, 'gaps'> & { readonly raft: Partition['raft'] | undefi
 
 /** Where the entry `fromIndex` is stored; undefined if the entry before it was lost. */
 export function storedFrom({ gaps, raft }: Log, fromIndex: LogIndex): LogIndex | undefined {
-  // `status` tells where the log is stored.
+  // A consumer may have this index from `status`, which shows stored indexes.
   if (fromIndex > 1 && fromIndex - 1 === raft?.log.compactedIndex) return fromIndex;
   const before = storedIndex(gaps, fromIndex - 1);
   return before === undefined ? undefined : before + 1;
@@ -27,7 +27,7 @@ export function isFarAhead({ gaps, raft }: Log, index: LogIndex): boolean {
   return index > lastIndex + aheadEntriesMax;
 }
 
-/** Without `firstIndex`: what the consumer has built is wrong, so it must not just continue later. */
+/** The error has no `firstIndex`: what the consumer has built is wrong, so the consumer must not just continue at a later entry. */
 export function otherHistory(partitionId: PartitionId, fromIndex: LogIndex): KommanderError {
   return new KommanderError(
     `index ${fromIndex} of partition ${partitionId} follows entries that were lost when this cluster was restored or recovered; discard what was built from them, read the state, then continue from there`,

@@ -49,7 +49,7 @@ export type PageAnswer =
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;
-  /** Waits on for as long as the replica follows a leader, which keeps idle feeds cheap. A peer must get its answer in time. */
+  /** Whether to wait for as long as the replica follows a leader, which keeps idle feeds cheap. False for a peer, which must get its answer in time. */
   readonly isPatient: boolean;
 }
 
@@ -106,7 +106,7 @@ export async function servePage(
   return entries === undefined ? missing : { kind: 'page', entries };
 }
 
-/** Applied entries from a disk that may hang; undefined if they have not come after `waitMs`. @throws ABORTED, WAL_CORRUPT */
+/** Reads applied entries from a disk that may hang; undefined if the entries have not come after `waitMs`. @throws ABORTED, WAL_CORRUPT */
 export async function storedPage(
   replicas: Replicas,
   partition: Partition,
@@ -190,7 +190,7 @@ function feedingOf(replicas: Replicas, partition: Partition): Feeding {
   return partition.feeding;
 }
 
-/** Empty if the first is not applied yet, or has left the log meanwhile. */
+/** The page is empty if its first entry is not applied yet, or has left the log meanwhile. */
 async function appliedEntries(
   replicas: Replicas,
   { id: partitionId, raft: { log }, applying }: Partition,

@@ -1,5 +1,4 @@
-// What follows when a replica lags: which calls the leader serves instead, and what those that stay must wait for.
-// `surveys.ts` decides whether it does.
+// What follows when a replica lags: which calls the leader serves instead, and what the calls that stay here must wait for. `surveys.ts` decides whether a replica lags.
 
 import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/calls.ts';

@@ -1,20 +1,20 @@
 // Decides which replicas lag: those that have not applied what a peer had applied an election timeout before. The cause does
-// not matter: the disk, the state machine, a restore or a backlog. The measure is a peer, not the commit index, so load that
-// slows all replicas alike accuses none. Peers are asked only after a committed entry has waited here for an election timeout.
+// not matter: the disk, the state machine, a restore or a backlog. The measure is a peer, not the commit index, so load that slows all replicas alike makes none of them lag. Peers are asked only after a committed entry has waited here for an election timeout.
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
 import { transferTo } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Partition } from '../state/partition.ts';
+import { isRunning } from '../state/partition.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { cannotStore, committedIndex } from './lagging.ts';
 
@@ -23,7 +23,7 @@ export const lagLimits = {
   answerElections: 2,
   /** Verdicts after which lag counts against the whole node, although the replica still applies entries. */
   lastingVerdicts: 10,
-  /** Verdicts between two offers of the leadership. One that is not taken holds up writes for an election timeout. */
+  /** Verdicts between two offers of the leadership. An offer that is not taken holds up writes for an election timeout. */
   offerVerdicts: 4,
   /** Above the partitions of the largest cluster. */
   partitionsMax: 1_048_576,
@@ -66,13 +66,13 @@ interface Position {
 
 interface Survey {
   readonly positions: ReadonlyMap<Partition, Position[]>;
-  /** This node had shown its trouble to others before it asked. Of nodes that get into trouble together, the last one sees that of all. */
+  /** This node had shown its trouble to others before it asked them. So of nodes that get into trouble together, the last one to ask sees the trouble of all. */
   readonly wasTroubled: boolean;
   /** One of the peers stores, and has no lasting lag. */
   hasSoundPeer: boolean;
 }
 
-/** Called at every tick. Time is counted in ticks, so that a node that stood still does not accuse itself. */
+/** Called at every tick. Time is counted in ticks, so that a node that stood still does not take its replicas for lagging. */
 export function tickSurveys(replicas: Replicas): void {
   const { lag } = replicas;
   if (replicas.node.tickCount < lag.dueTick) return;
@@ -95,10 +95,6 @@ function takeSuspects(replicas: Replicas): Partition[] {
     else acquit(replicas, partition);
   }
   return suspects;
-}
-
-function isRunning(partition: Partition): boolean {
-  return partition.stopped === undefined && hasReplica(partition);
 }
 
 /** Rejects only on a bug. */
@@ -134,9 +130,8 @@ async function progressOf(
   { peer, state }: PulseExchange,
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
-  const deadlineMs = nowMs(replicas) + lagLimits.answerElections * replicas.settings.electionMs;
   const request = partitions.map(({ id }) => id);
-  const limits = { deadlineMs, signal: undefined };
+  const limits = limitsIn(replicas, lagLimits.answerElections * replicas.settings.electionMs);
   try {
     return await callPeer(replicas.peers, peer, { topic: progressTopic, request, limits });
   } catch (error) {
@@ -184,15 +179,11 @@ function acquit(replicas: Replicas, partition: Partition): void {
   const hasCaughtUp = applying.lastApplied >= (lag.missedIndex ?? 0);
   lag.missedIndex = undefined;
   lag.verdictCount = lag.ledCount = 0;
-  if (hasCaughtUp)
-    observeMassEvent(replicas, {
-      level: 'info',
-      name: 'replica-caught-up',
-      fields: { partitionId },
-    });
+  const fields = { partitionId };
+  if (hasCaughtUp) observeMassEvent(replicas, { level: 'info', name: 'replica-caught-up', fields });
 }
 
-/** A leader answers the nodes without a replica, and those that lag. So one that lags itself makes way for a voter that is ahead. */
+/** A leader answers the nodes without a replica, and those that lag. So a leader that lags makes way for a voter that is ahead. */
 function offerLeadership(
   replicas: Replicas,
   partition: Partition,

@@ -31,7 +31,7 @@ export function handOverAll(replicas: Replicas): void {
       to: successor,
       term: raft.currentTerm,
     } as const;
-    // Send this behind the entries in the bulk lane: a successor without them could lose the election to a voter that
+    // The message follows the entries in the bulk lane: a successor without them could lose the election to a voter that
     // has more.
     replicas.peers.outbox.queue(peer, Lane.bulk, {
       kind: 'raft',

@@ -64,14 +64,14 @@ export async function until(
   const deadlineMs = nowMs(replicas) + timeoutMs;
   while (!isDone() && nowMs(replicas) < deadlineMs) {
     await new Promise<void>((resolve) => {
-      // Each look goes over all partitions.
+      // Each poll visits all partitions.
       replicas.settings.clock.setTimer(isCrowded(replicas) ? 5 * pollMs : pollMs, resolve);
     });
   }
 }
 
 /**
- * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
+ * Tells the successor again to campaign. A successor ignores the message while it has a change of the members to apply, such as its own
  * promotion, and writes would wait until the transfer is given up. Called at every tick.
  */
 export function repeatHandOver(replicas: Replicas, partition: Partition): void {

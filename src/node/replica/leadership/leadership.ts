@@ -9,7 +9,7 @@ import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Wait } from '../../shared/wait.ts';
 import { observeMassEvent } from '../mass-events.ts';
-import { leaderNode } from '../replicas.ts';
+import { leaderNode, replicaOf } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { heartbeatGapTicks } from '../ticks/pacing.ts';
@@ -79,13 +79,7 @@ export function submitTransfer(
   to: NodeId,
   wait: Wait<NodeId>,
 ): void {
-  const replicaId = replicas.peers.replicaIds.get(to);
-  if (replicaId === undefined) {
-    throw new KommanderError(
-      `"${to}" is not a member; the members are ${[...replicas.peers.replicaIds.keys()].join(', ')}`,
-      { code: 'UNKNOWN_NODE', details: { nodeId: to } },
-    );
-  }
+  const replicaId = replicaOf(replicas, to);
   if (leaderNode(replicas, partition) === undefined) throw noLeader(replicas, partition);
   const { raft } = partition;
   if (!raft.confState.voters.includes(replicaId)) throw refused(partition, to, 'it is not a voter');
@@ -101,8 +95,7 @@ export function submitTransfer(
 }
 
 /**
- * Whether the leader has recently heard from the replica. A quorum check resets this, so it says nothing right
- * afterwards.
+ * Whether the leader has recently heard from the replica. A quorum check resets `isRecentlyActive`, so right after a check every replica counts as heard.
  */
 function isHeardOf(replicas: Replicas, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
   const isJustChecked =

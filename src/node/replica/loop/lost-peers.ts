@@ -1,5 +1,5 @@
 // Ends what is under way with a peer whose connection was lost, or that was removed from the cluster. A failure is noticed
-// once, by the transport; all partitions learn it here.
+// once, by the transport; all partitions learn of the failure here.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { reportUnreachable } from '../../../raft/raft.ts';
@@ -13,7 +13,7 @@ import type { Replicas } from '../state/context.ts';
 import { guard, markDirty } from '../turns.ts';
 
 /** The peer is no longer reachable. */
-export function releasePeer(replicas: Replicas, peer: NodeId): void {
+export function losePeer(replicas: Replicas, peer: NodeId): void {
   noteDisconnected(replicas.peers, peer);
   endTransfers(replicas, peer);
   failCalls(replicas.peers, peer);

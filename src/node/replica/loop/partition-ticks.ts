@@ -1,5 +1,4 @@
-// What a tick does for the partitions. It visits only the watched ones: whatever touches a partition makes it watched, and
-// it stays so while its core needs ticks or a caller has a deadline.
+// What a tick does for the partitions. A tick visits only the watched partitions. Whatever touches a partition makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/context.ts';
@@ -27,7 +26,7 @@ export function tickPartitions(replicas: Replicas): void {
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
-    else if (!canVote(replicas, partition)) giveUpLeader(replicas, partition);
+    else if (!canVote(replicas, partition)) forgetSilentLeader(replicas, partition);
     else if (partition.id === 0) tickCore(replicas, partition);
     else if (hasCallers(partition)) wanted.push(partition);
     else queueCampaign(replicas, partition);
@@ -65,13 +64,13 @@ function takesTick(replicas: Replicas, partition: Partition): boolean {
   return !awaitsPromise(replicas, partition);
 }
 
-/** A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it. */
+/** A campaign starts with a durable vote for the own replica, so no campaign starts while the disk cannot store the vote. */
 function canVote(replicas: Replicas, partition: Partition): boolean {
   return !cannotStore(replicas) && !isQueueFull(replicas, partition);
 }
 
-/** A replica that cannot campaign must not look led either. */
-function giveUpLeader(replicas: Replicas, partition: Partition): void {
+/** A replica that cannot campaign must not go on naming a leader that is silent. */
+function forgetSilentLeader(replicas: Replicas, partition: Partition): void {
   if (partition.raft.leader === undefined) return;
   guard(replicas, partition, () => forgetLeader(partition.raft));
   markDirty(replicas, partition);
@@ -92,14 +91,14 @@ function hasCallers({ proposals, reads, leadership, membership }: Partition): bo
 
 function needsTimer(replicas: Replicas, partition: Partition): boolean {
   const { raft, quiet, machine, ranging } = partition;
-  // Its partners have yet to be told.
+  // The partners of a replica that has stopped in its sleep have yet to be told.
   if (partition.stopped !== undefined) return quiet.sleep !== undefined;
   if (hasReplica(partition) ? needsSurvey(partition) : isLagging(partition)) return true;
   const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
-  // Without a replica: it must stop looking led, and `control/partitions/strays.ts` must find it.
+  // A partition without a replica needs ticks until it has forgotten its leader, and until `control/partitions/strays.ts` has found its data.
   if (hearsLeader(replicas, { raft })) return true;
   return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;
 }

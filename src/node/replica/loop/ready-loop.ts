@@ -8,7 +8,7 @@ import { drainProposals } from '../appending/appending.ts';
 import { enqueueApply, runApplier } from '../apply/applier.ts';
 import { noteSoftState } from '../leadership/leadership.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
-import { askForReads, noteReadState } from '../reads/reads.ts';
+import { noteReadState, requestReadIndex } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/sending.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -19,18 +19,16 @@ import {
   proposeAfterWrite,
 } from '../storage/queue.ts';
 import { startWrite } from '../storage/writer.ts';
-import { releaseIfIdle, sendPaced } from '../ticks/pacing.ts';
+import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 
 /**
- * Applied entries and storage requests without a sync create more work, which the same turn handles. After this many
- * rounds, it ends anyway, so that new input is read.
+ * Applied entries and storage requests without a sync create more work, which the same turn handles. After this many rounds, the turn ends anyway, so that new input is read.
  */
 const turnRoundsMax = 8;
 
 /**
- * Sockets send, and the store syncs, only after a turn. So many entries wait for a later turn, at most
- * `postponedTurnsMax` times: other nodes then work while this one applies them.
+ * Sockets send, and the store syncs, only after a turn. So a backlog of at least this many committed entries waits for a later turn, at most `postponedTurnsMax` times. Other nodes then work while this node applies the backlog.
  */
 const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;
@@ -44,7 +42,7 @@ export function runTurn(replicas: Replicas): void {
   } finally {
     endTurn(turns);
   }
-  releaseIfIdle(replicas);
+  sendNoticesIfIdle(replicas);
   replicas.peers.outbox.flush();
   // Requests may still be queued, because the last write was for other partitions.
   startWrite(replicas);
@@ -75,7 +73,7 @@ function gather(replicas: Replicas, partition: Partition): void {
     if (!isWriterBusy(replicas) || partition.raft.role !== Role.leader)
       drainProposals(replicas, partition);
     else if (partition.proposals.queue.length > 0) proposeAfterWrite(replicas, partition);
-    askForReads(replicas, partition);
+    requestReadIndex(replicas, partition);
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });
 }

@@ -1,5 +1,5 @@
 // Membership changes of a partition (dissertation 4.1 to 4.3). A request can change several nodes at once, by joint
-// consensus. Any node accepts it and forwards it to the leader like a write (`proposals.ts`); the leader appends the
+// consensus. Any node accepts a request and forwards it to the leader like a write (`proposals/`); the leader appends the
 // entry. The caller waits until the group has left the joint configuration. The core decides which changes are
 // allowed at the moment.
 
@@ -22,15 +22,17 @@ import {
 import { isJoint, isMember } from '../../../raft/membership.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
-import type { ConfState, ReplicaId } from '../../../raft/types.ts';
+import type { ConfState } from '../../../raft/types.ts';
 import { releaseRefusal } from '../../peers/features.ts';
 import { nodesOf } from '../../peers/members.ts';
-import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
+import type { OutgoingPayload } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import { replicaOf } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { MissedRemoval } from '../state/membership.ts';
 import type { Partition } from '../state/partition.ts';
-import { Proposal, type ProposalOrigin } from '../state/proposals.ts';
+import type { Proposal, ProposalOrigin } from '../state/proposals.ts';
+import { systemProposal } from '../state/proposals.ts';
 import { formerReplicas } from './readmission-step.ts';
 
 const kinds = {
@@ -51,15 +53,12 @@ export function membershipProposal(
   { origin, mayForward }: { readonly origin: ProposalOrigin; readonly mayForward: boolean },
 ): Proposal {
   checkChanges(replicas, request.changes);
-  const payload = new OutgoingPayload(
-    typeBytes(systemTypes.membership),
+  return systemProposal(
+    systemTypes.membership,
     encodeMembershipChanges(request),
-  );
-  return new Proposal([payload], {
-    isBatch: false,
-    mayForward,
     origin,
-  });
+    mayForward,
+  );
 }
 
 function checkChanges(replicas: Replicas, changes: readonly (MembershipChange | null)[]): void {
@@ -76,16 +75,6 @@ function checkChanges(replicas: Replicas, changes: readonly (MembershipChange | 
     if (seen.has(nodeId)) throw invalidChanges(`"${nodeId}" appears twice`);
     seen.add(nodeId);
   }
-}
-
-/** @throws UNKNOWN_NODE */
-function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
-  const replica = replicas.peers.replicaIds.get(nodeId);
-  if (replica !== undefined) return replica;
-  throw new KommanderError(
-    `"${nodeId}" is not a member; the members are ${[...replicas.peers.replicaIds.keys()].join(', ')}`,
-    { code: 'UNKNOWN_NODE', details: { nodeId } },
-  );
 }
 
 /**
@@ -135,8 +124,7 @@ function requestRefusal(
 }
 
 /**
- * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new one because the lost one had
- * caught up. @returns such a node
+ * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new replica because the lost one had caught up. @returns the node that the plan is mistaken about
  */
 function mistakenForVoter(
   replicas: Replicas,

@@ -1,11 +1,8 @@
 // Answers who the members of a partition are, and which learners have caught up. Only the leader knows both, and it
-// answers after a quorum has confirmed that it leads. The question is sent like a proposal, so that it needs no replica
-// where it comes from, and peers of earlier versions refuse it instead of leaving it unanswered. Their format has no
-// place for a result but the details of a refusal.
+// answers after a quorum has confirmed that it leads. The request is sent like a proposal, so that the asking node needs no replica, and peers of earlier releases refuse the request instead of ignoring it. The answer travels in the details of a refusal, the only place for a result in that format.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import { clientError } from '../../../base/http-errors.ts';
-import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
+import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { propose, transferLeadership } from '../../../raft/raft.ts';
 import {
@@ -17,14 +14,12 @@ import {
 } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/members.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
-import { nowMs } from '../../shared/context.ts';
 import { Wait, type WaitLimits } from '../../shared/wait.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { PeerOrigin } from '../state/proposals.ts';
-import { guard, scheduleTurn } from '../turns.ts';
+import { guard } from '../turns.ts';
 import { formerReplicas } from './readmission-step.ts';
 import { hasCaughtUp, returningNodes } from './readmitting.ts';
 
@@ -37,24 +32,24 @@ export interface LeaderAnswer {
   readonly caughtUp: readonly NodeId[];
   /** Nodes whose replica from before a readmission is still a member. */
   readonly readmitting: readonly NodeId[];
-  /** Those of them that are learners now, and get their votes back. */
+  /** The nodes of `readmitting` that are learners now, and will get their votes back. */
   readonly returning: readonly NodeId[];
   /** These are the members at this index. */
   readonly index: LogIndex;
-  /** No change is pending, and a quorum has stored that these members are committed. Only when it was asked for. */
+  /** No change is pending, and a quorum has stored that these members are committed. False unless the request has `settles`. */
   readonly isSettled: boolean;
   readonly rosterVersion: number;
 }
 
 /** What the leader is to do besides answering. */
-export interface LeaderQuestion {
+export interface MembersRequest {
   /** Find out `isSettled`, which takes an entry. */
   readonly settles: boolean;
   /** Transfer the leadership to this voter. */
   readonly successor: NodeId | undefined;
 }
 
-export function encodeLeaderQuestion({ settles, successor }: LeaderQuestion): Uint8Array {
+export function encodeMembersRequest({ settles, successor }: MembersRequest): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(Number(settles));
   writer.text(successor ?? '');
@@ -62,7 +57,7 @@ export function encodeLeaderQuestion({ settles, successor }: LeaderQuestion): Ui
 }
 
 /** @throws MalformedBytesError */
-export function decodeLeaderQuestion(bytes: Uint8Array): LeaderQuestion {
+export function decodeMembersRequest(bytes: Uint8Array): MembersRequest {
   const reader = new ByteReader(bytes);
   return { settles: reader.choice([false, true]), successor: reader.text() || undefined };
 }
@@ -71,7 +66,7 @@ export function decodeLeaderQuestion(bytes: Uint8Array): LeaderQuestion {
 export function answerAsLeader(
   replicas: Replicas,
   partition: Partition,
-  question: LeaderQuestion,
+  request: MembersRequest,
   limits: WaitLimits,
 ): Promise<LeaderAnswer> {
   return new Promise((resolve, reject) => {
@@ -89,7 +84,7 @@ export function answerAsLeader(
     }
     try {
       submitRead(replicas, partition, read);
-      guard(replicas, partition, () => follow(replicas, partition, question));
+      guard(replicas, partition, () => follow(replicas, partition, request));
     } catch (error) {
       read.fail(error as Error);
     }
@@ -99,13 +94,13 @@ export function answerAsLeader(
 function follow(
   replicas: Replicas,
   partition: Partition,
-  { settles, successor }: LeaderQuestion,
+  { settles, successor }: MembersRequest,
 ): void {
   const { raft, membership } = partition;
   const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
   if (transferee !== undefined) transferLeadership(raft, transferee);
   if (!settles || settlingIndex(partition) !== undefined) return;
-  // A replica that acknowledges this entry has stored the commit index that came with it. Without that, the remaining
+  // A replica that acknowledges this entry has stored the commit index that came with it. Otherwise, the remaining
   // voters could restart with former members, and wait for the votes of nodes that are gone.
   if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
   membership.settling = {
@@ -123,7 +118,7 @@ function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex 
 /** The members as this leader knows them, without asking a quorum. */
 export function membersOf(replicas: Replicas, partition: Partition): LeaderAnswer {
   const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
-  // A leader that is new, or has slept since, has not noted one.
+  // A new leader has not noted a commit index yet.
   const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
   const isReady = (replica: ReplicaId): boolean =>
     hasCaughtUp(replicas, partition, replica, committedBefore);
@@ -146,32 +141,7 @@ export function membersOf(replicas: Replicas, partition: Partition): LeaderAnswe
   };
 }
 
-/** Answers another node. */
-export function answerMembers(
-  replicas: Replicas,
-  partition: Partition,
-  { peer, requestId }: PeerOrigin,
-  question: LeaderQuestion,
-): void {
-  const respond = (refused: ProposeResponseItem['refused']): void => {
-    const { id: partitionId } = partition;
-    const item = { kind: 'proposeResponse', partitionId, requestId, appended: undefined } as const;
-    replicas.peers.outbox.queue(peer, Lane.bulk, { ...item, refused });
-    scheduleTurn(replicas);
-  };
-  const deadlineMs = nowMs(replicas) + replicas.settings.proposalTimeoutMs;
-  answerAsLeader(replicas, partition, question, { deadlineMs, signal: undefined }).then(
-    (members) =>
-      respond({ code: 'MEMBERSHIP_REFUSED', message: 'only asked', details: { ...members } }),
-    (error: unknown) => {
-      // Anything else would be a bug; the caller asks again.
-      const { code, message, details } = clientError(error);
-      respond({ code, message, details });
-    },
-  );
-}
-
-/** What `answerMembers` sent; undefined when it was an error. */
+/** The members in a leader's response; undefined if the response is a real refusal. */
 export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undefined {
   const {
     voters,
@@ -192,7 +162,7 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     learners,
     caughtUp,
     readmitting: readmitted,
-    // Earlier releases do not tell. The readmission of a former learner is over after one step.
+    // Earlier releases do not send `returning`. The readmission of a former learner is over after one step.
     returning: isNodeList(returning)
       ? returning
       : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),

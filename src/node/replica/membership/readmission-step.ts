@@ -14,7 +14,7 @@ export function formerReplicas(conf: ConfState, present: ReplicaId): ReplicaId[]
   return membersOf(conf).filter((replica) => isFormerOf(present, replica));
 }
 
-/** Whether the member has lost its vote in a readmission, and is to get it back. Only then it has several learners. */
+/** Whether the member has lost its vote in a readmission, and is to get it back. Only such a member has several learners. */
 export function isReturning(
   { voters, learners }: Pick<ConfState, 'voters' | 'learners'>,
   present: ReplicaId,
@@ -46,7 +46,7 @@ export function nextReadmissionStep(
   return undefined;
 }
 
-/** Removes a replica of a node that has left the cluster. A leader that had not heard of that may have added it. */
+/** Removes a replica of a node that has left the cluster. A leader that had not heard of the node's removal may have added the replica. */
 export function leftoverRemoval(conf: ConfState, roster: Roster): ConfChange | undefined {
   const replica = membersOf(conf).find((each) => isRemoved(roster, each));
   if (replica === undefined) return undefined;

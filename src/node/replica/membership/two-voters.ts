@@ -13,7 +13,7 @@ export function noteVotersChanged(replicas: Replicas): void {
   replicas.voterCheck.dueTick = replicas.node.tickCount + replicas.settings.electionTicks;
 }
 
-/** Called at every tick. It warns once, and again only after no partition had two voters. */
+/** Called at every tick. The node warns once, and again only after a check has found no partition with two voters. */
 export function checkVoters(replicas: Replicas): void {
   const { voterCheck } = replicas;
   if (voterCheck.dueTick === undefined || replicas.node.tickCount < voterCheck.dueTick) return;

@@ -19,7 +19,7 @@ import { holdsState } from './state-sizes.ts';
 
 /** A burst of writes may fill a small heap between two ticks, so memory is also measured after this many bytes. */
 const measureAfterBytes = 262_144;
-/** What an entry counts as besides its data. */
+/** The bytes that an entry is taken to need besides its data. */
 const entryBytes = 128;
 /** Bytes of heap that a byte of a waiting write is expected to take once it is applied. */
 const growthFactor = 2;
@@ -41,13 +41,13 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
 
-/** Its caller wants to learn the outcome of a write that has taken effect. */
+/** Whether the write has taken effect already, so that its caller only wants to learn the outcome. */
 function isRepeated({ ledger }: Partition, { once }: Write): boolean {
   if (once?.idempotencyKey === undefined) return false;
   return hasReceipt(ledger, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
 }
 
-/** Makes the error for a write that adds data to the partition now; undefined if it may be written. */
+/** Makes the error for a write that adds data to the partition now; undefined if such a write is allowed. */
 export function refusalOf(
   replicas: Replicas,
   partition: Partition,

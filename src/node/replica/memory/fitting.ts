@@ -1,4 +1,4 @@
-// Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates what it needs.
+// Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates how much memory the node needs.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
@@ -25,7 +25,7 @@ interface RestoreProgress {
   readonly byteLength: number;
 }
 
-/** What is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
+/** Makes the function that is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
 export function restorePacing(
   replicas: Replicas,
   partition: Partition,
@@ -50,7 +50,7 @@ export function replayCountMax(replicas: Replicas, partition: Partition): number
   return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
 }
 
-/** For the copy that a read or query gives its caller. @throws MEMORY_FULL */
+/** Checks that there is room for the copy that a read or query gives its caller. @throws MEMORY_FULL */
 export function checkCopyFits(settings: NodeSettings, imminentBytes: number): void {
   const reading = readingOf(settings, imminentBytes);
   const reason = reading && exhaustedLimit(reading, imminentBytes);

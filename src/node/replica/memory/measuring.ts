@@ -10,8 +10,9 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
 import { connectedIds, isConnected } from '../../peers/table.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { fullnessOf, usesOf } from '../../shared/memory/limits.ts';
+
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
@@ -24,7 +25,7 @@ type Notice = Pick<Shortage, 'limit' | 'limitBytes'> & {
   readonly partitionIds: readonly PartitionId[];
 };
 
-/** Without a notice: the caller is not short of memory any more. */
+/** A request without a notice means that the caller is not short of memory any more. */
 export const shortageTopic: Topic<Notice | undefined, void, Replicas> = {
   name: 'memory.shortage',
   request: optional(
@@ -75,7 +76,7 @@ function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
   return isRefusing && nearestLimit !== 'quota';
 }
 
-/** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
+/** @param isRound whether to do also what costs too much for every tick: sum up thousands of partitions, and repeat a notice */
 export function measureMemory(replicas: Replicas, isRound = false): void {
   const { memory, settings } = replicas;
   const before = memory.status;
@@ -113,15 +114,15 @@ function logChange({ observe, memory: { status } }: Replicas): void {
 }
 
 function announce(replicas: Replicas): void {
-  const { nodeId, proposalTimeoutMs } = replicas.settings;
+  const { nodeId } = replicas.settings;
   const request = noticeOf(replicas);
   noteShortage(replicas, nodeId, request);
-  const limits = { deadlineMs: nowMs(replicas) + proposalTimeoutMs, signal: undefined };
+  const limits = limitsIn(replicas);
   for (const peer of connectedIds(replicas.peers)) {
     if (peer === nodeId || !takesCalls(replicas.peers, peer)) continue;
     callPeer(replicas.peers, peer, { topic: shortageTopic, request, limits }).catch(
       (error: unknown) => {
-        // The notice is repeated or expires. An earlier release does not know it.
+        // The notice is repeated or expires. An earlier release does not know the topic.
         if (!isKommanderError(error)) throw error;
       },
     );

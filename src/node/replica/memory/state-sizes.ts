@@ -5,22 +5,21 @@ import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isRunning, type Partition } from '../state/partition.ts';
 
 /** Machines that are asked in one measurement. An answer of a typed machine may take a tenth of a millisecond. */
 export const askedMax = { awake: 8, all: 128 } as const;
-/** So many machines may need their spare heap together: as many as write snapshots at a time. */
+/** This many machines may need their spare heap together: as many as write snapshots at a time. */
 const sparesMax = 4;
 
-/** Whether the replica runs and keeps a state in memory. A machine with its own store does if it tells its size. */
+/** Whether the replica runs and keeps a state in memory. A machine with its own store counts only if it tells its size. */
 export function holdsState(partition: Partition): boolean {
-  const { id, machine, stopped } = partition;
-  if (id === 0 || machine === undefined || stopped !== undefined) return false;
-  const isInMemory = machine.appliedIndex === undefined || machine.memoryUse !== undefined;
-  return isInMemory && hasReplica(partition);
+  const { id, machine } = partition;
+  if (id === 0 || machine === undefined || !isRunning(partition)) return false;
+  return machine.appliedIndex === undefined || machine.memoryUse !== undefined;
 }
 
-/** About the bytes of a snapshot; undefined if that is not known, or there is no replica with a state machine. */
+/** The approximate size of a snapshot; undefined if the size is not known, or there is no replica with a state machine. */
 export function stateBytesOf(replicas: Replicas, partition: Partition): number | undefined {
   const { machine, storage } = partition;
   if (machine === undefined || !hasReplica(partition)) return undefined;
@@ -51,7 +50,7 @@ export function askMachines({ memory, turns, partitions }: Replicas, among: 'awa
   }
 }
 
-/** By what the machines have last said. */
+/** Sums up the sizes that the machines have last told. */
 export function stateTotals(
   replicas: Replicas,
 ): Pick<MemoryStatus, 'stateBytes' | 'spareHeapBytes'> {
@@ -68,13 +67,13 @@ export function stateTotals(
   return { stateBytes, spareHeapBytes: spares.reduce((sum, bytes) => sum + bytes) };
 }
 
-/** What the machine says, as far as that is valid. */
+/** The figures that the machine tells, without the invalid ones. */
 export function usedBy(machine: StateMachine | undefined): Required<MemoryUse> {
   let use: Partial<MemoryUse> | undefined;
   try {
     use = machine?.memoryUse?.();
   } catch {
-    // A figure is no reason to stop a replica.
+    // A missing figure is no reason to stop a replica.
   }
   return {
     stateBytes: asBytes(use?.stateBytes),

@@ -13,7 +13,7 @@ import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
 import { missedRemovalOf, type Partition } from '../state/partition.ts';
 
-/** The same for a write. */
+/** NO_LEADER for a write. */
 export function unledWrite(replicas: Replicas, partition: Partition): KommanderError {
   return noLeader(replicas, partition, 'nothing was written, try again');
 }

@@ -3,11 +3,13 @@
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
 import { FreeKommanderError, KommanderError } from '../../../base/errors.ts';
+import { clientError } from '../../../base/http-errors.ts';
 import { decodeMembershipChanges } from '../../../cluster/membership-changes.ts';
 import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { decodeLedgerRequest, type LedgerRequest } from '../../shared/formats/ledger-entries.ts';
 import {
   type OutgoingPayload,
@@ -16,15 +18,16 @@ import {
 } from '../../shared/formats/payload.ts';
 import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
 import { notLeader } from '../leadership/errors.ts';
-import { answerMembers, decodeLeaderQuestion } from '../membership/members-answer.ts';
+import { answerAsLeader, decodeMembersRequest } from '../membership/members-answer.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import type { PeerOrigin } from '../state/proposals.ts';
 import { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
 import { diskFull, dropped, outcomeUnknown, partitionMoved } from './errors.ts';
-import { answerRefusal } from './forwarding.ts';
-import { awaitApplied, refuse, release, submitProposal } from './proposals.ts';
+import { answerForwarded, answerRefusal } from './forwarding.ts';
+import { awaitApplied, refuse, submitProposal, uncount } from './proposals.ts';
 
 /** Handles a proposal that another node has forwarded. */
 export function handlePropose(
@@ -53,18 +56,36 @@ export function handlePropose(
     if (request === undefined) checkForwarded(replicas, partition, proposal);
     else checkForwardedSizes(replicas, request.commands);
     if (proposal.systemType === systemTypes.members)
-      answerMembers(
-        replicas,
-        partition,
-        origin,
-        decodeLeaderQuestion(must(payloads[0], 'a question has a payload').data),
-      );
+      answerMembers(replicas, partition, origin, payloads);
     else submitProposal(replicas, partition, proposal);
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
     answerRefusal(replicas, partition, origin, error);
     scheduleTurn(replicas);
   }
+}
+
+/** Answers a request for the members (`membership/members-answer.ts`). @throws MalformedBytesError */
+function answerMembers(
+  replicas: Replicas,
+  partition: Partition,
+  origin: PeerOrigin,
+  [payload]: readonly OutgoingPayload[],
+): void {
+  const request = decodeMembersRequest(must(payload, 'a request has a payload').data);
+  const respond = ({
+    code,
+    message,
+    details,
+  }: NonNullable<ProposeResponseItem['refused']>): void => {
+    answerForwarded(replicas, partition, origin, { refused: { code, message, details } });
+    scheduleTurn(replicas);
+  };
+  answerAsLeader(replicas, partition, request, limitsIn(replicas)).then(
+    (members) =>
+      respond({ code: 'MEMBERSHIP_REFUSED', message: 'only asked', details: { ...members } }),
+    (error: unknown) => respond(clientError(error)),
+  );
 }
 
 /** @throws MalformedBytesError */
@@ -156,7 +177,7 @@ export function handleProposeResponse(
     const firstIndex = (appended?.firstIndex ?? 0) + entryCount;
     entryCount += proposal.entryCount;
     if (proposal.origin.kind === 'response') {
-      release(partition, proposal);
+      uncount(partition, proposal);
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
       refuse(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
@@ -181,7 +202,7 @@ function refusalOf(
   { refused }: ProposeResponseItem,
 ): KommanderError {
   const { code, message, details } = must(refused, 'a response has a position or an error');
-  // Leaders of earlier versions accept membership changes only from their own callers.
+  // Leaders of earlier releases accept membership changes only from their own callers.
   if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(replicas, partition);
   const fits = ({ data }: OutgoingPayload): boolean => data.byteLength <= Number(details.bytesMax);
   if (code === 'ENTRY_TOO_LARGE' && request === undefined && payloads.every(fits)) {

@@ -1,14 +1,14 @@
 // Sends proposals to the leader, and the leader's answers: the index and term of the first entry, or an error with its code.
-// Writes, checkpoints, readmissions and membership changes all go this way. A proposal is sent once: when the answer is lost
-// it may have been appended, so it is not sent again. `forwarded.ts` receives both.
+// Writes, checkpoints, readmissions and membership changes all go this way. A proposal is sent only once, because it may have been appended although the answer was lost. `forwarded.ts` receives the proposals and the answers.
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
+import type { ProposeResponseItem } from '../../../ports/transport.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
 import { encodePayload } from '../../shared/formats/payload.ts';
 import { takeRequestId } from '../../shared/lifecycle.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Forwarded, PeerOrigin, Position, Proposal } from '../state/proposals.ts';
+import type { Forwarded, PeerOrigin, Proposal } from '../state/proposals.ts';
 import { dropped } from './errors.ts';
 
 /** Entries that the writes of several callers may have in one message. The leader's queue must have room for all. */
@@ -87,21 +87,17 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /**
- * Uses the bulk lane, ahead of the entries: the other node learns the index before it applies it.
+ * Answers the node that has forwarded a proposal. The answer uses the bulk lane, ahead of the entries, so that node learns the index
+ * before it applies the entry.
  */
-export function answerAppended(
-  replicas: Replicas,
-  partition: Partition,
+export function answerForwarded(
+  { peers }: Replicas,
+  { id: partitionId }: Pick<Partition, 'id'>,
   { peer, requestId }: PeerOrigin,
-  appended: Position,
+  { appended, refused }: Partial<Pick<ProposeResponseItem, 'appended' | 'refused'>>,
 ): void {
-  replicas.peers.outbox.queue(peer, Lane.bulk, {
-    kind: 'proposeResponse',
-    partitionId: partition.id,
-    requestId,
-    appended,
-    refused: undefined,
-  });
+  const item = { kind: 'proposeResponse', partitionId, requestId, appended, refused } as const;
+  peers.outbox.queue(peer, Lane.bulk, item);
 }
 
 export function answerRefusal(
@@ -112,11 +108,5 @@ export function answerRefusal(
 ): void {
   // An error that stops this node does not concern the caller: its write was not accepted, and it may try again.
   const { code, message, details } = forwardedErrors.has(error.code) ? error : dropped(partition);
-  replicas.peers.outbox.queue(origin.peer, Lane.bulk, {
-    kind: 'proposeResponse',
-    partitionId: partition.id,
-    requestId: origin.requestId,
-    appended: undefined,
-    refused: { code, message, details },
-  });
+  answerForwarded(replicas, partition, origin, { refused: { code, message, details } });
 }

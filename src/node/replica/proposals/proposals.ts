@@ -50,7 +50,7 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
   const entries = proposals.entries + proposal.entryCount;
   const bytes = proposals.bytes + proposal.bytes;
   const isOwn = proposal.systemType !== undefined;
-  // The queue of a busy partition is always full. Without this exemption it would get no checkpoint, and its members could not
+  // The queue of a busy partition is always full. Without this exemption the partition would get no checkpoint, and its members could not
   // be changed.
   const isExempt = isOwn && proposals.systemCount < systemProposalsMax;
   const isFull = entries > queuedEntriesMax || bytes > queuedBytesMax;
@@ -62,7 +62,7 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
 }
 
 /**
- * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader: it may have no replica.
+ * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader, because this node may have no replica.
  *
  * @throws QUEUE_FULL
  */
@@ -80,14 +80,14 @@ export function sendProposal(
   markDirty(replicas, partition);
 }
 
-/** The counterpart of `release`. */
+/** Counts a proposal against the limits of its partition, until `uncount`. */
 function count({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries += proposal.entryCount;
   proposals.bytes += proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount += 1;
 }
 
-/** Whether the caller gave up while its write was still queued. It is then not written at all. */
+/** Whether the caller gave up while its write was still queued. Such a write is never appended. */
 export function isAbandoned({ origin }: Proposal): boolean {
   return origin.kind !== 'peer' && origin.wait.isSettled;
 }
@@ -110,7 +110,7 @@ export function rerouteQueue(replicas: Replicas, partition: Partition): void {
   const leaving: Proposal[] = [];
   for (const proposal of dequeue(partition)) {
     if (isAbandoned(proposal)) {
-      release(partition, proposal);
+      uncount(partition, proposal);
     } else if (proposal.origin.kind !== 'peer' && proposal.mayForward) {
       leaving.push(proposal);
     } else {
@@ -198,17 +198,14 @@ function trySettle(
 
 /** A snapshot replaced the entries up to `index`. The outcome of writes among them is not known here. */
 export function settleSkipped(partition: Partition, index: LogIndex): void {
-  const isSkipped = (proposal: Proposal): boolean => proposal.firstIndex <= index;
-  const skipped = partition.proposals.pending.filter(isSkipped);
-  partition.proposals.pending = partition.proposals.pending.filter(
-    (proposal) => !isSkipped(proposal),
-  );
-  for (const proposal of skipped) {
+  const { proposals } = partition;
+  const skipped = proposals.pending.filter(({ firstIndex }) => firstIndex <= index);
+  proposals.pending = proposals.pending.slice(skipped.length);
+  for (const proposal of skipped)
     fail(partition, proposal, outcomeUnknown(partition, 'a snapshot replaced its entry'));
-  }
 }
 
-/** Fails writes whose time is over, and those that their callers had better repeat at the leader. */
+/** Fails writes whose time is over, and those whose callers can turn to the leader because this replica lags. */
 export function expireProposals(replicas: Replicas, partition: Partition): void {
   const { proposals } = partition;
   if (proposals.entries === 0) return;
@@ -228,10 +225,10 @@ export function expireProposals(replicas: Replicas, partition: Partition): void 
     const over = sent.filter(isOver);
     for (const { origin } of over)
       if (origin.kind !== 'peer' && !origin.wait.isSettled) origin.wait.fail(timedOut(partition));
-    // The positions of the others follow from theirs.
+    // The message stays while one of its callers waits, because a proposal's position follows from the proposals before it.
     if (over.length < sent.length) continue;
     proposals.forwarded.delete(requestId);
-    for (const proposal of sent) release(partition, proposal);
+    for (const proposal of sent) uncount(partition, proposal);
   }
   if (!proposals.pending.some(isOver)) return;
   for (const proposal of proposals.pending.filter(isOver)) {
@@ -240,7 +237,7 @@ export function expireProposals(replicas: Replicas, partition: Partition): void 
   proposals.pending = proposals.pending.filter((proposal) => !isOver(proposal));
 }
 
-/** Fails all writes, because nothing more is applied here. @param refusal for those that are only queued */
+/** Fails all writes, because nothing more is applied here. @param refusal the error for writes that are only queued */
 export function failProposals(
   replicas: Replicas,
   partition: Partition,
@@ -254,7 +251,7 @@ export function failProposals(
   failUnforwarded(replicas, partition, error, refusal);
 }
 
-/** As `failProposals`, except for those that wait for the leader's answer. */
+/** As `failProposals`, except for the writes that wait for the leader's answer. */
 export function failUnforwarded(
   replicas: Replicas,
   partition: Partition,
@@ -282,7 +279,7 @@ export function refuse(
 }
 
 function succeed(partition: Partition, proposal: Proposal, last: Entry, result: unknown): void {
-  release(partition, proposal);
+  uncount(partition, proposal);
   const { origin } = proposal;
   const { index, term } = last;
   switch (origin.kind) {
@@ -312,11 +309,11 @@ const Committed = plainConstructor(function (
 });
 
 function fail(partition: Partition, proposal: Proposal, error: KommanderError): void {
-  release(partition, proposal);
+  uncount(partition, proposal);
   if (proposal.origin.kind !== 'peer') proposal.origin.wait.fail(error);
 }
 
-export function release({ proposals }: Partition, proposal: Proposal): void {
+export function uncount({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries -= proposal.entryCount;
   proposals.bytes -= proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount -= 1;

@@ -1,11 +1,10 @@
-// What each consistency asks of a replica: which index it must have applied, as far as it can tell without a message.
-// A read for which it cannot tell waits for the leader (`reads.ts`).
+// What each consistency asks of a replica: which index it must have applied, as far as the replica can tell without a message. Any other read waits for the leader (`reads.ts`).
 
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { ageMs } from '../../shared/time/moments.ts';
 import { Wait } from '../../shared/wait.ts';
 import { readFloor } from '../lag/lagging.ts';
@@ -56,14 +55,14 @@ export function knownIndex(
     case 'bounded':
       return tryWithin(replicas, partition, maxStalenessMs) ? readFloor(partition) : undefined;
     case 'local':
-      // It may be old, but not older than what a peer has shown to a caller of this node.
+      // The state may be old, but not older than what a peer has shown to a caller of this node.
       return Math.max(partition.applying.lastApplied, mayForward ? partition.lag.shownIndex : 0);
     default:
       return unreachable(consistency);
   }
 }
 
-/** Whether the state is known to be that recent. In the second half of the time, the next proof is fetched ahead. */
+/** Whether the state is known to be at most `maxStalenessMs` old. Once it is half that old, a read in the background renews the proof. */
 function tryWithin(replicas: Replicas, partition: Partition, maxStalenessMs: number): boolean {
   const { currentAt } = partition.reads;
   if (currentAt === undefined) return false;
@@ -77,11 +76,7 @@ function tryWithin(replicas: Replicas, partition: Partition, maxStalenessMs: num
 function refresh(replicas: Replicas, partition: Partition): void {
   const { reads } = partition;
   if (reads.refresh?.isSettled === false || !hasRoom(replicas, partition)) return;
-  const limits = {
-    deadlineMs: nowMs(replicas) + replicas.settings.proposalTimeoutMs,
-    signal: undefined,
-  };
-  reads.refresh = new Wait(ignore, ignore, limits);
+  reads.refresh = new Wait(ignore, ignore, limitsIn(replicas));
   submitRead(replicas, partition, reads.refresh);
 }
 

@@ -1,5 +1,4 @@
-// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and its
-// commit index is a read index. Only lease reads ask for promises. docs/internals/reads.md has the argument.
+// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and the leader's commit index is a read index. Only lease reads ask for promises. docs/internals/reads.md has the argument.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { votersOf } from '../../../raft/membership.ts';
@@ -15,10 +14,10 @@ import type { Partition } from '../state/partition.ts';
 import type { Lease } from '../state/reads.ts';
 import { promiseMs, promiseMsMax, promiseTopic } from './promises.ts';
 
-/** The voters are asked at most so often within one lease, so that one lost request does not interrupt it. */
+/** The voters are asked at most this often within one lease, so that one lost request does not interrupt it. */
 const renewalsPerLease = 3;
 
-/** Whether this replica holds a lease now. A leader without one, or with an aging one, asks for the next. */
+/** Whether this replica holds a lease now. A leader whose lease is missing or aging asks for the next one. */
 export function tryLease(replicas: Replicas, partition: Partition): boolean {
   if (!mayHoldLease(partition.raft)) return false;
   const lease = presentLease(replicas, partition);
@@ -29,7 +28,7 @@ export function tryLease(replicas: Replicas, partition: Partition): boolean {
 
 function mayHoldLease(raft: Raft): boolean {
   if (raft.role !== Role.leader || raft.reads.isLeaseForfeited) return false;
-  // Others may apply a change of the members first, and then count other quorums.
+  // Other replicas may apply a change of the members first, and then count other quorums.
   return hasCommittedInTerm(raft) && raft.pendingConfChangeIndex <= raft.log.appliedIndex;
 }
 

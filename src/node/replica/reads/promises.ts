@@ -1,4 +1,4 @@
-// A voter's side of a lease (dissertation 6.4.1): when its leader asks, it promises to help elect nobody for a while.
+// A voter's side of a lease (dissertation 6.4.1): when its leader asks, the voter promises to help elect nobody for a while.
 // The promise is kept outside the core and in milliseconds, so nothing that shortens an election timeout can break it.
 
 import { record, whole } from '../../../base/codec.ts';
@@ -48,8 +48,7 @@ export const promiseTopic: Topic<PromiseRequest, number, Replicas> = {
 };
 
 /**
- * Whether a message must be dropped, because it could make this replica vote for another one or for itself. The election
- * of a transfer passes: its leader has given up the lease, and it has no pre-vote.
+ * Whether a message must be dropped, because it could make this replica vote for another one or for itself. The election after a transfer is let through: the leader has given up its lease, and that election has no pre-vote.
  */
 export function breaksPromise(
   replicas: Replicas,
@@ -76,7 +75,7 @@ function isBefore(replicas: Replicas, untilMs: number | undefined): boolean {
   return untilMs !== undefined && nowMs(replicas) < untilMs;
 }
 
-/** Tells later starts how long to wait. One write serves all promises of all partitions. Never rejects. */
+/** Stores the length of a promise, which tells later starts how long to wait. One write serves all promises of all partitions. Never rejects. */
 async function storeLength(
   replicas: Replicas,
   partition: Partition,

@@ -12,9 +12,10 @@ import type { Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { peerHas } from '../../peers/features.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
+import { limitsIn } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import { momentOf } from '../../shared/time/moments.ts';
-import { type Wait, type WaitLimits, Waits, waited } from '../../shared/wait.ts';
+import { type Wait, Waits, waited } from '../../shared/wait.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { noLeader, notLeader } from '../leadership/errors.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
@@ -24,7 +25,7 @@ import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import type { ReadRound, Reads } from '../state/reads.ts';
-import { releaseNotices } from '../ticks/pacing.ts';
+import { sendHeldNotices } from '../ticks/pacing.ts';
 import { guard, markDirty, watch } from '../turns.ts';
 import { tryLease } from './lease.ts';
 
@@ -63,18 +64,9 @@ export function submitReadAt(
   index: LogIndex,
 ): void {
   checkRoom(replicas, partition);
-  const { rounds } = partition.reads;
-  let round = rounds.findLast((each) => each.index === index);
-  if (round === undefined) {
-    round = {
-      reads: new Waits(),
-      context: undefined,
-      askedAtTick: replicas.node.tickCount,
-      askedAt: undefined,
-      index,
-    };
-    rounds.push(round);
-  }
+  const { reads } = partition;
+  const round =
+    reads.rounds.findLast((each) => each.index === index) ?? addRound(replicas, reads, { index });
   round.reads.add(read, undefined);
   watch(replicas, partition);
 }
@@ -97,7 +89,7 @@ function checkRoom(replicas: Replicas, partition: Partition): void {
 }
 
 /** Requests a read index for all queued reads. */
-export function askForReads(replicas: Replicas, partition: Partition): void {
+export function requestReadIndex(replicas: Replicas, partition: Partition): void {
   const { raft, reads } = partition;
   if (reads.queued.length === 0 || countRequests(reads) >= requestsMax) return;
   const context = reads.nextContext;
@@ -110,15 +102,23 @@ export function askForReads(replicas: Replicas, partition: Partition): void {
   else if (readIndex(raft, context) === 'dropped') return;
   reads.nextContext += 1;
   reads.needsQuorum = false;
+  addRound(replicas, reads, { context, askedAt }).reads.adopt(reads.queued);
+}
+
+function addRound(
+  { node }: Replicas,
+  { rounds }: Reads,
+  { context, askedAt, index }: Partial<ReadRound>,
+): ReadRound {
   const round: ReadRound = {
     reads: new Waits(),
     context,
-    askedAtTick: replicas.node.tickCount,
+    askedAtTick: node.tickCount,
     askedAt,
-    index: undefined,
+    index,
   };
-  round.reads.adopt(reads.queued);
-  reads.rounds.push(round);
+  rounds.push(round);
+  return round;
 }
 
 /** A follower's request for a read index that the leader may take from its lease. */
@@ -131,10 +131,10 @@ export const leaseIndexTopic: Topic<PartitionId, LogIndex, Replicas> = {
     const partition = ledPartition(replicas, partitionId);
     const { index } = tryLease(replicas, partition)
       ? { index: partition.raft.log.commitIndex }
-      : await waited<ReadResult>(requestLimits(replicas), (wait) =>
+      : await waited<ReadResult>(limitsIn(replicas, replicas.settings.electionMs), (wait) =>
           submitRead(replicas, partition, wait),
         );
-    releaseNotices(replicas, partition);
+    sendHeldNotices(replicas, partition);
     return index;
   },
 };
@@ -146,7 +146,8 @@ function askLeaseHolder(
   leader: NodeId,
   context: number,
 ): void {
-  const call = { topic: leaseIndexTopic, request: partition.id, limits: requestLimits(replicas) };
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  const call = { topic: leaseIndexTopic, request: partition.id, limits };
   callPeer(replicas.peers, leader, call).then(
     (index) => noteReadState(replicas, partition, { context, index }),
     (error: unknown) =>
@@ -157,10 +158,6 @@ function askLeaseHolder(
         markDirty(replicas, partition);
       }),
   );
-}
-
-function requestLimits(replicas: Replicas): WaitLimits {
-  return { deadlineMs: nowMs(replicas) + replicas.settings.electionMs, signal: undefined };
 }
 
 function countRequests({ rounds }: Reads): number {
@@ -175,12 +172,12 @@ export function noteReadState(replicas: Replicas, partition: Partition, state: R
   const round = reads.rounds.find(({ context }) => context === state.context);
   if (round === undefined) return;
   round.index = state.index;
-  releaseReads(partition);
+  settleReads(partition);
   if (reads.queued.length > 0) markDirty(replicas, partition);
 }
 
 /** Answers the reads whose index is applied, unless a snapshot is being restored. */
-export function releaseReads(partition: Partition): void {
+export function settleReads(partition: Partition): void {
   const { reads } = partition;
   if (reads.rounds.length === 0) return;
   const isApplied = ({ index }: ReadRound): boolean => isReadable(partition, index);

@@ -9,7 +9,7 @@ const writtenShareMin = 0.1;
 /** Election timeouts between two checkpoints of a node that refuses writes, while deletes arrive. */
 const refusingElections = 5;
 
-/** Called after a measurement at a tick. */
+/** Called when a tick has measured the memory. */
 export function askForSizes(replicas: Replicas): void {
   const { quotaBytes, stateBytes } = replicas.memory.status;
   if (quotaBytes === undefined) return;

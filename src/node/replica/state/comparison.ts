@@ -1,4 +1,4 @@
-// What a node keeps about the comparison of replicas. Only this folder writes it, and none of it is stored.
+// What a node keeps about the comparison of replicas. None of this state is stored.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -13,9 +13,9 @@ export type Sample =
       /** The last index at which the replica was found equal to others. */
       readonly agreedIndex: LogIndex | undefined;
     }
-  /** It has not reached the index yet, or is still at work. */
+  /** The replica has not reached the index yet, or is still computing the sample. */
   | { readonly kind: 'pending' }
-  /** It has applied later entries. */
+  /** The replica has applied later entries. */
   | { readonly kind: 'missed' }
   /** The state is too large for a comparison that nobody has asked for. */
   | { readonly kind: 'large' }
@@ -26,20 +26,20 @@ export interface Sampling {
   readonly comparisonId: number;
   readonly pause: Pause;
   readonly sample: Promise<Sample>;
-  /** Gives the sample up if the replica has not begun it. */
+  /** Gives the sample up if the replica has not begun to compute it. */
   readonly cancel: () => void;
 }
 
-/** Of one replica; made when it is first needed. */
+/** What one replica knows from its comparisons. It is made when first needed. */
 export interface ReplicaComparisons {
-  /** The latest few, oldest first. */
+  /** The latest `samplingsMax` samples, oldest first. */
   readonly samplings: Sampling[];
-  /** The last index at which it was compared, and at which it was found equal to all others that were. */
+  /** The last index at which the replica was compared, and the last at which it was equal to all that took part. */
   comparedIndex: LogIndex;
   agreedIndex: LogIndex | undefined;
   /** Its last digest was too long for comparisons between checkpoints. */
   isLarge: boolean;
-  /** The last verdict, while that is a difference. */
+  /** The last verdict, if it found a difference that has not ended. */
   difference: Verdict | undefined;
   /** Why its state machine gave no digest the last time. */
   failure: string | undefined;
@@ -50,7 +50,7 @@ export interface Due {
   /** The last applied entry. */
   lastIndex: LogIndex;
   readonly atMs: number;
-  /** On a follower: unless its leader has compared it at this index or later by then, it asks for a comparison. */
+  /** A follower asks for a comparison at `atMs`, unless its leader has made one at this index or later. */
   readonly awaitedIndex?: LogIndex;
 }
 
@@ -62,7 +62,7 @@ export interface Comparisons {
   runningCount: number;
   /** Replicas of this node that are reading their state for a sample. */
   samplingCount: number;
-  /** Until this time on the monotonic clock, the digests that nobody has asked for have used up their share of the processor. */
+  /** Automatic digests have used up their share of the processor until this time on the monotonic clock. */
   spentUntilMs: number;
   /** The verdicts that this node has heard since its start. */
   readonly counts: { equal: number; different: number };

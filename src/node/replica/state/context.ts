@@ -61,7 +61,7 @@ export interface Replicas extends Shared {
   readonly owner: ReplicaOwner;
   readonly loop: Loop;
   readonly wal: Wal;
-  /** The partitions of the map, with or without a replica here; also those that a log here is ahead with, or still needs. @owner replica/replicas */
+  /** The partitions of the map, with or without a replica here, and those that a local log has already created or still needs. @owner replica/replicas */
   readonly partitions: Map<PartitionId, Partition>;
   readonly turns: Turns;
   readonly quiet: NodeQuiet<Partition>;

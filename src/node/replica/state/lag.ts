@@ -1,4 +1,4 @@
-// What a partition and a node keep in order to tell whether their replicas lag (`surveys.ts`).
+// What a partition and a node keep in order to tell whether their replicas lag (`lag/surveys.ts`).
 
 import type { LogIndex } from '../../../raft/types.ts';
 
@@ -9,13 +9,13 @@ export interface Lag {
   expectedIndex: LogIndex;
   /** `lastApplied` at that time. */
   surveyedIndex: LogIndex;
-  /** The last entry whose effect a caller of this node has got from a peer. Local reads wait for it. */
+  /** The last entry whose effect a caller of this node has got from a peer. Local reads wait for this entry. */
   shownIndex: LogIndex;
   /** What a peer had applied an election timeout before the last verdict; undefined unless the replica lags. */
   missedIndex: LogIndex | undefined;
-  /** The verdicts in a row that have found it lagging. */
+  /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
-  /** Those of them in a row at which it was the leader. */
+  /** The latest of these verdicts in a row at which the replica was the leader. */
   ledCount: number;
 }
 
@@ -37,15 +37,15 @@ export function isLagging({ lag }: { readonly lag: Lag }): boolean {
 }
 
 export interface NodeLag {
-  /** The tick of the next step; infinite while peers are asked. */
+  /** The tick of the next survey; infinite while peers are being asked. */
   dueTick: number;
-  /** Passes the verdicts of the survey whose answers have come. */
+  /** Gives the verdicts of the last survey, once its answers have come. */
   judge: (() => void) | undefined;
   /** A replica lags, and is stuck or has lagged for long. */
   hasLastingLag: boolean;
-  /** That is so or the disk takes nothing, while a peer has no such trouble. So some node of a cluster always lacks this mark. */
+  /** This node has lasting lag or cannot store, while a peer has neither trouble. So it is never true on all nodes of a cluster. */
   isOutdone: boolean;
-  /** The application's thread has not answered the node's. How long a blocked one may lead is for `worker/thread/watchdog.ts`, which sets this. */
+  /** The application's thread has not answered the node's. `worker/thread/watchdog.ts` sets this, and decides how long such a node may lead. */
   isApplicationSilent: boolean;
 }
 

@@ -9,14 +9,14 @@ import { Waits } from '../../shared/wait.ts';
 /** What the leader has told a replica that will never get the entry of its removal. */
 export interface MissedRemoval {
   readonly members: readonly NodeId[];
-  /** The end of the replica's log at that time. Only a member gets entries, so a log that ends elsewhere was added again. */
+  /** The end of the replica's log at that time. Only a member gets entries, so a replica whose log ends elsewhere was added again. */
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
 }
 
 /** When the node next looks for partitions with two voters. */
 export interface VoterCheck {
-  /** Undefined: no members have changed since the last time. */
+  /** Undefined if no members have changed since the last check. */
   dueTick: number | undefined;
   hasWarned: boolean;
 }
@@ -33,7 +33,7 @@ export interface Membership {
   settling:
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
-  /** How often in a row each peer denied what it had acknowledged to this leader, and when last. */
+  /** How often in a row each peer has denied entries that it had acknowledged to this leader, and the tick of the last denial. */
   readonly denials: LazyMap<NodeId, { readonly count: number; readonly tick: number }>;
 }
 

@@ -1,4 +1,4 @@
-// What a node knows of its own memory, and of the peers that are short of it. Only this folder writes it.
+// What a node knows of its own memory, and of the peers that are short of memory.
 
 import type { MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { MemoryUse } from '../../../ports/state-machine.ts';
@@ -11,7 +11,7 @@ import type { Partition } from './partition.ts';
 export interface Shortage {
   readonly limit: MemoryLimit;
   readonly limitBytes: number;
-  /** Those whose state it has in memory. */
+  /** The partitions whose state that node has in memory. */
   readonly partitionIds: ReadonlySet<PartitionId>;
   readonly heardAtTick: number;
 }
@@ -19,17 +19,17 @@ export interface Shortage {
 export interface MemoryWatch {
   /** As of the last measurement. */
   status: MemoryStatus;
-  /** Before the first state was restored: what the process needs for itself. */
+  /** The reading before the first state was restored, which shows what the process needs for itself. */
   firstReading: MemoryReading | undefined;
   /** What each machine has last said of its size. */
   readonly uses: WeakMap<Partition, MemoryUse>;
-  /** The partitions that are asked next. */
+  /** Where the round through the partitions goes on, whose machines are asked for their sizes. */
   readonly cursors: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
   /** What the gauge was last told. */
   phase: MemoryNeeds['phase'];
-  /** What the writes since the last measurement count as. */
+  /** The estimated size of the writes since the last measurement. */
   admittedBytes: number;
   /** The node's count of applied entries at the last measurement. */
   appliedEntries: number;

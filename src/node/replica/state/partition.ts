@@ -1,4 +1,4 @@
-// One partition on this node: its core, and the state that each component keeps for it.
+// One partition on this node: its core, and the state that each part of this layer keeps for it.
 
 import { assert } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
@@ -68,11 +68,11 @@ export interface Partition {
   readonly ranging: Ranging;
   readonly quiet: Quiet;
   readonly lag: Lag;
-  /** The worklists that it is in, as bits. @owner replica/turns */
+  /** The lists of `Turns` that the partition is in, as bits. @owner replica/turns */
   listedIn: number;
-  /** Undefined until it has taken a write as a leader. @owner replica/ticks */
+  /** Undefined until the replica has taken a write as a leader. @owner replica/ticks */
   pace: Pace | undefined;
-  /** Undefined until a feed has read it. @owner replica/feed */
+  /** Undefined until a feed has read the partition. @owner replica/feed */
   feeding: Feeding | undefined;
   ledger: Ledger | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */
@@ -101,7 +101,7 @@ export function openPartition(options: {
   readonly log: LogStorage & { readonly pages: LogPages };
   readonly firstReadContext: number;
   readonly random: Random;
-  /** Of the node, which they share its memory with. */
+  /** The partitions of the node, which share its memory. */
   readonly partitionCount: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
 }): Partition {
@@ -178,7 +178,7 @@ export function openPartition(options: {
   };
 }
 
-/** A partition whose log is empty. @param index after which it begins */
+/** A partition whose log is empty. @param index the log begins after this index */
 export function newStoredPartition(
   partitionId: PartitionId,
   { voters, learners }: FirstReplicas,
@@ -205,6 +205,11 @@ export function newStoredPartition(
 export function hasReplica(partition: Partition): boolean {
   const { raft } = partition;
   return raft.progress.has(raft.id) && missedRemovalOf(partition) === undefined;
+}
+
+/** Whether this node has a replica of the partition, and that replica has not stopped. */
+export function isRunning(partition: Partition): boolean {
+  return partition.stopped === undefined && hasReplica(partition);
 }
 
 /** Defined while the replica is known to be removed, although its own log still names it as a member. */

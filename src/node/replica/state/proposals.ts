@@ -1,4 +1,4 @@
-// Proposals, and the state that a partition keeps of them. Each is in one of three places: `queue` (not appended yet),
+// Proposals, and the state that a partition keeps of them. Each proposal is in one of three places: `queue` (not appended yet),
 // `forwarded` (sent to the leader), or `pending` (appended at a known index and term).
 
 import { utf8Text } from '../../../base/bytes.ts';
@@ -51,7 +51,7 @@ interface Handling {
 }
 
 export class Proposal implements Handling {
-  /** Empty once they are in the log. */
+  /** Empty once the entries are in the log. */
   payloads: readonly OutgoingPayload[];
   readonly entryCount: number;
   readonly bytes: number;
@@ -92,19 +92,13 @@ export class Proposal implements Handling {
   }
 }
 
-/** Where a proposal's entries are in the log. */
-export interface Position {
-  readonly firstIndex: LogIndex;
-  readonly term: Term;
-}
-
 /** Proposals that were sent in one message. The leader appends all of them in a row, or none. */
 export interface Forwarded {
   readonly leader: NodeId;
   readonly proposals: readonly Proposal[];
 }
 
-/** Of one partition. */
+/** The unfinished proposals of one partition. */
 export interface Proposals {
   /** Not appended yet, oldest first. */
   queue: Proposal[];
@@ -127,8 +121,7 @@ const noData = new Uint8Array(0);
 
 /** A checkpoint, answered when this node has applied it. The leader fills in its data. */
 export function checkpointProposal(wait: Wait<CommitResult>, mayForward = false): Proposal {
-  const payload = new OutgoingPayload(typeBytes(systemTypes.checkpoint), noData);
-  return new Proposal([payload], { isBatch: false, mayForward, origin: new LocalOrigin(wait) });
+  return systemProposal(systemTypes.checkpoint, noData, new LocalOrigin(wait), mayForward);
 }
 
 /** A proposal of one of the library's own types. */

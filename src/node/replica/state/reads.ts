@@ -13,7 +13,7 @@ export interface ReadRound {
   /** Identifies the request; undefined for reads that need none. */
   readonly context: number | undefined;
   readonly askedAtTick: number;
-  /** From before a quorum was asked; undefined if none was. */
+  /** A moment before a quorum was asked; undefined if no quorum was asked. */
   readonly askedAt: Moment | undefined;
   /** The read index; undefined until the leader has responded. */
   index: LogIndex | undefined;
@@ -23,9 +23,9 @@ export interface ReadRound {
 export interface Lease {
   readonly term: Term;
   readonly confState: ConfState;
-  /** From before the requests that a quorum has granted. */
+  /** A moment before the requests that a quorum has granted. */
   since: Moment;
-  /** On the voters' clocks; 0 until a quorum has promised. */
+  /** The length of the lease on the voters' clocks; 0 until a quorum has promised. */
   durationMs: number;
   /** When the voters were last asked, on the monotonic clock. */
   askedAtMs: number;
@@ -45,7 +45,7 @@ export interface Reads {
   /** The last read that was made only to advance `currentAt`. */
   refresh: Wait<ReadResult> | undefined;
   lease: Lease | undefined;
-  /** Until then, on the monotonic clock, this replica helps to elect nobody. */
+  /** Until this time on the monotonic clock, this replica helps to elect nobody. */
   promisedUntilMs: number | undefined;
 }
 
@@ -64,10 +64,10 @@ export function newReads(firstContext: number): Reads {
 
 /** What lets a node keep its promises across a restart. */
 export interface LeasePromises {
-  /** Invariant: it is durable, and no promise is longer. */
+  /** The length of a promise that the store has. Invariant: no promise is longer. */
   storedMs: number;
   isStoring: boolean;
-  /** The promises of earlier starts are over by then, on the monotonic clock; undefined if there were none. */
+  /** The promises of earlier starts are over at this time on the monotonic clock; undefined if there were none. */
   readonly inheritedUntilMs: number | undefined;
 }
 

@@ -1,5 +1,4 @@
-// Gets thousands of elections done. They are paced, so that they do not block the node until its peers give up on it. And
-// split votes are avoided: among so many, some partition would have several in a row.
+// Paces thousands of elections, so that they do not block the node until its peers give up on it. Also avoids split votes: among so many partitions, some would have several in a row.
 
 import { lastTerm } from '../../../raft/log.ts';
 import { campaign, isCampaignDue } from '../../../raft/raft.ts';
@@ -11,7 +10,7 @@ import { guard, markDirty } from '../turns.ts';
 
 /** Campaigns that the timers of the application's partitions start in one tick. */
 export const campaignsMax = 128;
-/** The same on a crowded node that hears no peer, where only a sole voter can win. */
+/** The campaigns per tick on a crowded node that hears no peer, where only a sole voter can win. */
 export const lonelyCampaignsMax = 8;
 
 /** Lets a partition whose election timeout is over wait for its turn. It needs no timer until then. */
@@ -21,7 +20,7 @@ export function queueCampaign(replicas: Replicas, partition: Partition): void {
   replicas.quiet.campaigners.push(partition);
 }
 
-/** The partitions that campaign in this tick: first of `wanted`, in which callers wait, then of the queue. */
+/** The partitions that campaign in this tick: first those of `wanted`, in which callers wait, then those of the queue. */
 export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Partition> {
   const exchanges = [...replicas.quiet.exchanges.values()];
   const isLonely = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
@@ -41,8 +40,7 @@ export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Part
 }
 
 /**
- * Answers a request for a pre-vote that has crossed this replica's own by repeating the own one. Of two with equal logs, only
- * one does, and wins. @returns whether it did, and the request is to be dropped
+ * When a peer's request for a pre-vote has crossed this replica's own request, the replica may repeat its own instead of answering. Of two replicas with equal logs, only one does so, and wins. @returns whether this replica did, so that the peer's request is to be dropped
  */
 export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
   if (!outranks(replicas, partition, request)) return false;
@@ -62,7 +60,7 @@ function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestV
   );
 }
 
-/** Takes one out. At random, or all nodes would campaign in the same partitions. */
+/** Takes a random partition out of the list. In a fixed order, all nodes would campaign in the same partitions. */
 function draw({ random }: Replicas, partitions: Partition[]): Partition {
   const at = random.below(partitions.length);
   const drawn = partitions[at] as Partition;

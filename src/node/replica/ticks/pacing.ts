@@ -8,7 +8,7 @@ import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
 
-/** After so many appends, each within `streakGapTicks` of the one before, another one is expected. */
+/** After this many appends, each within `streakGapTicks` of the one before, another one is expected. */
 const streakMin = 4;
 const streakGapTicks = 4;
 /** The notice after a larger append costs little in comparison, and lets followers apply while the leader does. */
@@ -18,7 +18,7 @@ const heldTicksMax = 2;
 const denseAwakeMax = 64;
 const sparseHeartbeats = 5;
 
-/** Notes that the leader has appended proposals. @param isAwaited another node waits for one of them */
+/** Notes that the leader has appended proposals. @param isAwaited whether another node waits for one of the proposals */
 export function noteAppended(
   replicas: Replicas,
   partition: Partition,
@@ -44,7 +44,7 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     if (tryHold(replicas, partition, message)) return;
   } else if (message.type === 'heartbeat') {
     if (isSpared(replicas, partition, message)) return;
-  } else releaseNotices(replicas, partition);
+  } else sendHeldNotices(replicas, partition);
   sendMessage(replicas, partition, message);
 }
 
@@ -76,7 +76,7 @@ export function heartbeatGapTicks(replicas: Replicas): number {
   return Math.max(1, sparsePeriod(replicas)) * replicas.settings.heartbeatTicks;
 }
 
-/** Of so many heartbeats, a partition with writes sends one at most. 0: it sends all. */
+/** A partition with writes sends at most one in this many heartbeats; 0 means that it sends all. */
 function sparsePeriod({ turns, settings }: Replicas): number {
   if (turns.watched.size <= denseAwakeMax) return 0;
   return Math.floor(settings.electionTicks / sparseHeartbeats / settings.heartbeatTicks);
@@ -96,7 +96,7 @@ function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat):
     pace.formerBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
-  // An append since the former beat, once acknowledged, has done this one's work. So a follower's longest silence is two periods.
+  // An acknowledged append since the former heartbeat has done the work of this heartbeat. So a follower's longest silence is two periods.
   const progress = raft.progress.get(message.to);
   return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
 }
@@ -106,21 +106,21 @@ function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
   return raft.progress.get(to)?.state === 'replicate';
 }
 
-/** Sends the notices of a partition, for example because a follower reads. */
-export function releaseNotices(replicas: Replicas, partition: Partition): void {
+/** Sends the held notices of a partition, for example because a follower reads. */
+export function sendHeldNotices(replicas: Replicas, partition: Partition): void {
   const held = partition.pace?.held;
   if (held === undefined || held.length === 0) return;
   for (const message of held.splice(0)) sendMessage(replicas, partition, message);
 }
 
 /** Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle. */
-export function releaseIfIdle(replicas: Replicas): void {
+export function sendNoticesIfIdle(replicas: Replicas): void {
   const { pacing } = replicas;
   if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
   // The callers of these entries are answered only in the next turn.
   if (replicas.turns.toApply.size > 0) pacing.heldInTurn = replicas.turns.count + 1;
   if (pacing.heldInTurn >= replicas.turns.count) scheduleTurn(replicas);
-  else if (!isWriting(replicas)) releaseOlder(replicas, 0);
+  else if (!isWriting(replicas)) sendOlderNotices(replicas, 0);
 }
 
 function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
@@ -128,16 +128,16 @@ function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
 }
 
 /** Called at every tick. */
-export function releaseOverdue(replicas: Replicas): void {
+export function sendOverdueNotices(replicas: Replicas): void {
   if (replicas.pacing.holders.length === 0) return;
-  releaseOlder(replicas, heldTicksMax);
+  sendOlderNotices(replicas, heldTicksMax);
   scheduleTurn(replicas);
 }
 
-function releaseOlder(replicas: Replicas, ticks: number): void {
+function sendOlderNotices(replicas: Replicas, ticks: number): void {
   replicas.pacing.holders = replicas.pacing.holders.filter((partition) => {
     const pace = partition.pace as Pace;
-    if (replicas.node.tickCount - pace.heldAtTick >= ticks) releaseNotices(replicas, partition);
+    if (replicas.node.tickCount - pace.heldAtTick >= ticks) sendHeldNotices(replicas, partition);
     pace.isListed = pace.held.length > 0;
     return pace.isListed;
   });

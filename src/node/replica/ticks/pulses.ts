@@ -1,4 +1,4 @@
-// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions. It repeats the notices of
+// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions. Pulses repeat the notices of
 // `sleeping.ts` until they are confirmed. Whenever an exchange changes its state, the replicas that rely on it wake.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
@@ -70,7 +70,7 @@ export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem):
   if (exchange === undefined) return;
   const notices = decode(noticesCodec, pulse.bytes);
   if (pulse.startedAt !== exchange.startedAt) {
-    // A late pulse of an earlier start. If the later one is silent, the peer's clock may have been set back instead.
+    // Ignore a late pulse of an earlier start. But if the later start is silent, the peer's clock may have been set back instead.
     if (pulse.startedAt < exchange.startedAt && isHeard(replicas, exchange)) return;
     exchange.startedAt = pulse.startedAt;
     exchange.receivedNumber = 0;
@@ -118,7 +118,7 @@ function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
   return isHeard(replicas, exchange) && exchange.isHeardBack ? 'up' : 'down';
 }
 
-/** Counted in ticks, so that a node that stood still accuses nobody. */
+/** Silence is counted in ticks, so that a node that stood still does not take its peers for silent. */
 function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   return (
     heardAtTick !== undefined &&
@@ -140,12 +140,12 @@ function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
       else wake(replicas, partition);
     } else if (leader === replicaId) {
       wake(replicas, partition);
-      if (isSilent) guard(replicas, partition, () => giveUpLeader(replicas, raft, replicaId));
+      if (isSilent) guard(replicas, partition, () => reportSilentLeader(replicas, raft, replicaId));
     }
   }
 }
 
-function giveUpLeader(replicas: Replicas, raft: Raft, leader: ReplicaId): void {
+function reportSilentLeader(replicas: Replicas, raft: Raft, leader: ReplicaId): void {
   reportSilent(raft, leader);
   // The queue of campaigns spreads them, so the random part of the timeout would only add to the outage.
   if (isCrowded(replicas)) reportUnreachable(raft, leader);

@@ -8,7 +8,8 @@ import { hasReady, type Raft, restartElectionTimer } from '../../../raft/raft.ts
 import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Partition } from '../state/partition.ts';
+import { isRunning } from '../state/partition.ts';
 import type { Notice, PulseExchange, Sleep } from '../state/ticks/quiet.ts';
 import { guard, watch } from '../turns.ts';
 
@@ -35,7 +36,7 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   return true;
 }
 
-/** Its last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
+/** Whether the partition's last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
 function isSteady({ pace }: Partition): boolean {
   return pace !== undefined && pace.streak > 1;
 }
@@ -50,7 +51,7 @@ export function wake(replicas: Replicas, partition: Partition): void {
   watch(replicas, partition);
 }
 
-/** Ends the sleep of one follower. The leader's next review lets it sleep on if the others are a quorum. */
+/** Ends the sleep of one follower. The leader's next review lets the leader sleep on if the other replicas are a quorum. */
 export function dismissFollower({ id, quiet }: Partition, exchange: PulseExchange): void {
   if (quiet.sleep === undefined) return;
   notify(exchange, id, undefined);
@@ -78,7 +79,7 @@ export function handleNotice(
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
-    // Its leader needs no answer, and would take one for the end of its next sleep.
+    // The leader needs no answer to its notice, and would take an answer for the end of its next sleep.
     if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
     wake(replicas, partition);
     watch(replicas, partition);
@@ -90,7 +91,7 @@ export function handleNotice(
     notify(exchange, partitionId, undefined);
     return;
   }
-  // With its timer stopped at 0, it helps nobody to depose the leader.
+  // With its election timer stopped at 0, the follower helps nobody to depose the leader.
   guard(replicas, partition, () => restartElectionTimer(partition.raft));
   partition.quiet.sleep = sleep;
 }
@@ -103,13 +104,12 @@ function canSleepOn(replicas: Replicas, partition: Partition, sleep: Sleep): boo
 
 /** Whether the replica runs with this leader and term, and has committed a log that ends at this index. */
 function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
-  const { raft, stopped } = partition;
-  if (stopped !== undefined || !hasReplica(partition)) return false;
-  if (raft.leader !== leader || raft.currentTerm !== term) return false;
+  const { raft } = partition;
+  if (!isRunning(partition) || raft.leader !== leader || raft.currentTerm !== term) return false;
   return raft.log.lastIndex === index && raft.log.commitIndex === index;
 }
 
-/** The followers that a leader can sleep with: all but those that are down. Undefined while it needs its ticks. */
+/** The followers that a leader can sleep with: all but those that are down. Undefined while the leader needs its ticks. */
 function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | undefined {
   const { log, confState } = raft;
   if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
@@ -118,7 +118,7 @@ function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | un
   const present = new Map([[raft.id, true]]);
   for (const [id, { state, matchIndex, isRecentlyActive }] of raft.progress) {
     if (id === raft.id) continue;
-    // A replica without an exchange is that of a removed or readmitted node, which the leader has yet to replace.
+    // A replica without an exchange belongs to a removed or readmitted node, and the leader has yet to replace it.
     const exchange = replicas.quiet.exchanges.get(id);
     if (exchange?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
     if (exchange?.state !== 'up' || !isRecentlyActive) return undefined;

@@ -1,5 +1,5 @@
 // The entries of sessions and tickets, and what an application sees of them. The leader decides before it appends
-// (`judging.ts`), so an entry's effect on the state machine can be read from the entry alone.
+// (`replica/ledger/judging.ts`), so an entry's effect on the state machine can be read from the entry alone.
 
 import { MalformedBytesError, utf8Bytes } from '../../../base/bytes.ts';
 import {

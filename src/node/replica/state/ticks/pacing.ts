@@ -1,8 +1,8 @@
-// What a leader keeps in order to leave out messages (`pacing.ts`).
+// What a leader keeps in order to leave out messages (`ticks/pacing.ts`).
 
 import type { AppendEntries, LogIndex } from '../../../../raft/types.ts';
 
-/** Of a partition that has taken writes as a leader. */
+/** The recent writes and heartbeats of a partition that has taken writes as a leader. */
 export interface Pace {
   /** Appends that followed each other closely, and the tick of the last one. */
   streak: number;
@@ -12,9 +12,9 @@ export interface Pace {
   /** Commit notices that were not sent yet, at most one per follower. */
   readonly held: AppendEntries[];
   heldAtTick: number;
-  /** Whether it is in `holders`. */
+  /** Whether the partition is in `holders`. */
   isListed: boolean;
-  /** The tick of its last sparse heartbeat, and the end of the log then and at the one before. */
+  /** The tick of the last sparse heartbeat, the end of the log at that heartbeat, and the end at the heartbeat before. */
   beatAtTick: number;
   beatIndex: LogIndex;
   formerBeatIndex: LogIndex;
@@ -34,7 +34,7 @@ export function newPace(): Pace {
   };
 }
 
-/** Of the node. */
+/** The commit notices that a node holds back, over all its partitions. */
 export interface Pacing<Holder> {
   /** Includes every partition that holds a notice. */
   holders: Holder[];

@@ -6,13 +6,13 @@ import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogPosition } from '../../../../raft/log.ts';
 import type { LogIndex, ReplicaId } from '../../../../raft/types.ts';
 
-/** Of one replica. */
+/** Whether one replica sleeps, is about to, or waits to campaign. */
 export interface Quiet {
-  /** Present while its core gets no ticks. */
+  /** Present while the core gets no ticks. */
   sleep: Sleep | undefined;
-  /** Whether it is in `replicas.quiet.campaigners`. */
+  /** Whether the partition is in `campaigners`. */
   isQueued: boolean;
-  /** As a leader: the ticks for which it has been awake with a log that ends at `idleIndex`. */
+  /** The ticks for which this leader has been awake with a log that ends at `idleIndex`. */
   idleTicks: number;
   idleIndex: LogIndex;
 }
@@ -20,7 +20,7 @@ export interface Quiet {
 /** The term and the end of the log with which a replica fell asleep. */
 export interface Sleep extends LogPosition {
   readonly leader: ReplicaId;
-  /** Who is told when it wakes: a follower's leader, or the followers that sleep with a leader. */
+  /** Who is told when the replica wakes: a follower's leader, or the followers that sleep with a leader. */
   readonly partners: readonly PulseExchange[];
 }
 
@@ -41,18 +41,18 @@ export interface PulseExchange {
   readonly replicaId: ReplicaId;
   /** Invariant: the partners of sleeping replicas are `up`. */
   state: ExchangeState;
-  /** Of the peer's last pulse: the start that sent it, when it came, and whether the peer heard this start. */
+  /** The peer's last pulse: which start of the peer sent it, when it came, and whether the peer had heard this node's present start. */
   startedAt: Timestamp;
   heardAtTick: number | undefined;
   isHeardBack: boolean;
-  /** The number of the last notice from that start. */
+  /** The number of the last notice from that start of the peer. */
   receivedNumber: number;
   /** The last notice about each partition, until the peer confirms it. Invariant: ascending by number. */
   readonly unconfirmed: Map<PartitionId, Notice>;
   noticeCount: number;
 }
 
-/** Of the node. */
+/** The campaigns and pulses of a node. */
 export interface NodeQuiet<Partition> {
   /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
   readonly campaigners: Partition[];

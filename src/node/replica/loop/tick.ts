@@ -1,0 +1,44 @@
+// The order of what a tick of the node's timer does for the replicas, while the node is running or closing.
+
+import { tickComparisons } from '../comparison/schedule.ts';
+import { tickSurveys } from '../lag/surveys.ts';
+import { transferWhileFull, yieldIfStalled } from '../leadership/giving-up.ts';
+import { sumUpMassEvents } from '../mass-events.ts';
+import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
+import { tickSnapshotReceives } from '../snapshots/receiving.ts';
+import { compactBehindFollowers } from '../snapshots/retention.ts';
+import { tickSnapshotSends } from '../snapshots/sending.ts';
+import { tickSnapshotServes } from '../snapshots/serving.ts';
+import type { Replicas } from '../state/context.ts';
+import { flushLazyHardStates } from '../storage/writer.ts';
+import { sendOverdueNotices } from '../ticks/pacing.ts';
+import { reviewExchanges, sendPulses } from '../ticks/pulses.ts';
+import { tickPartitions } from './partition-ticks.ts';
+
+/** Ticks between two writes of commit indexes that wait for an idle disk. */
+const lazyFlushTicks = 20;
+/** Lets time pass for Raft: heartbeats, elections, and the pulses that stand in for the heartbeats of sleeping partitions. */
+export function tickCores(replicas: Replicas): void {
+  reviewExchanges(replicas);
+  sendOverdueNotices(replicas);
+  tickSurveys(replicas);
+  tickPartitions(replicas);
+  sendPulses(replicas);
+}
+
+/** Continues the work in the background. @param latenessMs by which the timer has missed this tick */
+export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
+  const { tickCount } = replicas.node;
+  if (tickCount % replicas.settings.electionTicks === 0) {
+    sumUpMassEvents(replicas);
+    compactBehindFollowers(replicas);
+  }
+  tickSnapshotSends(replicas);
+  tickSnapshotServes(replicas);
+  tickSnapshotReceives(replicas);
+  proposeDueCheckpoints(replicas);
+  tickComparisons(replicas);
+  yieldIfStalled(replicas, latenessMs);
+  transferWhileFull(replicas);
+  if (tickCount % lazyFlushTicks === 0) void flushLazyHardStates(replicas);
+}
