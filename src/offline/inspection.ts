@@ -126,7 +126,7 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
  */
 export function describeBase(partitionId: PartitionId, base: LogBase): BaseFacts {
   const { stored: snapshot, range = firstRangeState } = baseDescriptor(partitionId, base) ?? {};
-  const { version: rangeVersion, sealedFor, isReleased } = range;
+  const { version: rangeVersion, sealedFor, isEmptied: isReleased } = range;
   return { snapshot, rangeVersion, sealedFor, isReleased };
 }
 

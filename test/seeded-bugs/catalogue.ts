@@ -454,14 +454,14 @@ export const seededBugs: readonly SeededBug[] = [
     ],
   },
   {
-    id: 'loan-ignored',
+    id: 'borrowed-base-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
     seed: 226,
-    places: [{ function: 'isLending', change: { returns: 'false' } }],
+    places: [{ function: 'isNeededBySplit', change: { returns: 'false' } }],
   },
   {
-    id: 'loan-not-replayed',
+    id: 'borrowed-base-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
     seed: 8,

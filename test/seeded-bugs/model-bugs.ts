@@ -34,7 +34,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 61,
-    places: [{ function: 'forget', beside: 'absorb', change: { without: 'horizon' } }],
+    places: [{ function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } }],
   },
   {
     id: 'earlier-attempts-denied',

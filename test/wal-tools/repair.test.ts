@@ -370,7 +370,7 @@ test('a repaired log ends before a merge whose source the store lacks, and the n
     /is a merge whose source has no sealed snapshot in this store/,
   );
   const entries = entriesFrom(lastIndex + 1, term, 1);
-  const range = { ...firstRangeState, isReleased: true };
+  const range = { ...firstRangeState, isEmptied: true };
   const data = encodeDescriptor({ stored: undefined, clock: 0, machineIndex: 0, parts: [], range });
   const base = { index: lastIndex, term, confState: emptyConfState, data };
   const released = await damagedCopy('released', { base, entries });

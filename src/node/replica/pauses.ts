@@ -28,7 +28,7 @@ export function runDuePause({ applying, ranging }: Partition): Promise<void> | u
     cancelPause(applying, pause);
     // After a restart, a machine with its own store may be ahead of the log.
     const isPast = pause.index < Math.max(applying.lastApplied, applying.machineIndex);
-    if (!isPast && !ranging.applied.isReleased) return pause.run();
+    if (!isPast && !ranging.applied.isEmptied) return pause.run();
     pause.miss();
   }
 }

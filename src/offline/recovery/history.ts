@@ -149,12 +149,12 @@ function versionStepsOf({
   descriptor,
   hasState,
 }: Replica): VersionStep[] {
-  const { version = 0, isReleased = false } = descriptor?.range ?? {};
+  const { version = 0, isEmptied = false } = descriptor?.range ?? {};
   const first = steps.find(({ index }) => index > base.index);
   return steps.map((each, at) => ({
     partitionId,
     before:
-      each !== first ? steps[at - 1]?.step.version : hasState && !isReleased ? version : undefined,
+      each !== first ? steps[at - 1]?.step.version : hasState && !isEmptied ? version : undefined,
     step: each.step,
   }));
 }

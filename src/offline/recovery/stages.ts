@@ -117,7 +117,7 @@ export function replicasOf(survivors: readonly Survivor[], partitionId: Partitio
 }
 
 function isUsable({ hasState, last, descriptor }: Replica): boolean {
-  return hasState && last.index > 0 && descriptor?.range?.isReleased !== true;
+  return hasState && last.index > 0 && descriptor?.range?.isEmptied !== true;
 }
 
 /** Undefined if a log or state that the prefix needs is missing. The recursion ends because each call concerns an earlier step. */

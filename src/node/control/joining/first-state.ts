@@ -203,7 +203,7 @@ function isInUse(
   { partitionId, base, lastIndex, hardState }: StoredPartition,
 ): boolean {
   if (isRetired(map, partitionId))
-    return baseDescriptor(partitionId, base)?.range?.isReleased !== true;
+    return baseDescriptor(partitionId, base)?.range?.isEmptied !== true;
   // A split may be ahead of the map. A partition without a vote or a log is left over from a genesis record that was replaced.
   return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
 }

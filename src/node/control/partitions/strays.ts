@@ -8,7 +8,7 @@ import { earlierMember } from '../../peers/features.ts';
 import { observeMassEvent } from '../../replica/mass-events.ts';
 import { noteRemoved } from '../../replica/membership/changes.ts';
 import { dismissCallers, emptyReplica, isAtRest } from '../../replica/ranges/dropping.ts';
-import { isLending } from '../../replica/ranges/loans.ts';
+import { isNeededBySplit } from '../../replica/ranges/in-memory.ts';
 import { hearsLeader } from '../../replica/replicas.ts';
 import type { MissedRemoval } from '../../replica/state/membership.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
@@ -48,7 +48,7 @@ function isLed(control: Control, partition: Partition): boolean {
 function isStray(control: Control, partition: Partition): boolean {
   const { id, raft, ranging } = partition;
   if (isLed(control, partition) || (id !== 0 && !control.cluster.map.entries.has(id))) return false;
-  if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
+  if (ranging.applied.isEmptied || partition.stopped !== undefined) return false;
   if (mayEmpty(control, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
   return hasReplica(partition) && earlierMember(control.peers) === undefined;
 }
@@ -80,7 +80,7 @@ async function examine(control: Control, partition: Partition): Promise<void> {
       changeOf(control.cluster.map, partition.id) !== undefined
     )
       return;
-    if (isLending(control.replicas, partition) || control.node.state !== 'running') return;
+    if (isNeededBySplit(control.replicas, partition) || control.node.state !== 'running') return;
     // If its log has grown, it was added again.
     if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
     if (!mayEmpty(control, partition)) noteMissedRemoval(control, partition, found, end);

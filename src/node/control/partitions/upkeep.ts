@@ -4,7 +4,7 @@
 import { connectedPeers } from '../../peers/table.ts';
 import { dropRetired } from '../../replica/ranges/dropping.ts';
 import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
-import { stopStrandedLenders } from '../../replica/ranges/loans.ts';
+import { stopStrandedSources } from '../../replica/ranges/in-memory.ts';
 import { storeRanges } from '../../replica/ranges/storing.ts';
 import { sendGenesis } from '../gossip/sending.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
@@ -24,7 +24,7 @@ export function tickMap(control: Control): void {
   storeRanges(control.replicas, isRound);
   if (!isRound) return;
   repeatVersion(control);
-  stopStrandedLenders(control.replicas);
+  stopStrandedSources(control.replicas);
   examineStrays(control);
 }
 

@@ -30,7 +30,7 @@ import { takeCheckpoint } from '../snapshots/bases.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
-import { releaseSnapshot } from '../snapshots/stored.ts';
+import { endSnapshotHold } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
@@ -94,7 +94,7 @@ function execute(
   partition: Partition,
   unit: ApplyUnit,
 ): Promise<void> | undefined {
-  if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
+  if (partition.ranging.applied.isEmptied && needsState(unit)) return undefined;
   switch (unit.kind) {
     case 'entries':
       return applyEntries(replicas, partition, nextBatch(replicas, partition, unit.entries));
@@ -111,7 +111,7 @@ function execute(
       return restoreApplied(replicas, partition, unit.snapshot);
     case 'snapshot':
       return takeDueSnapshot(replicas, partition, unit.why);
-    case 'release':
+    case 'emptyMachine':
       return emptyMachine(replicas, partition);
     case 'done':
       stepPartition(replicas, partition, unit.response);
@@ -156,7 +156,7 @@ function withBacklog(
 }
 
 function needsState({ kind }: ApplyUnit): boolean {
-  return kind !== 'restore' && kind !== 'release' && kind !== 'done';
+  return kind !== 'restore' && kind !== 'emptyMachine' && kind !== 'done';
 }
 
 function applyEntries(
@@ -248,7 +248,7 @@ export async function restoreApplied(
   partition.ranging.sinceIndex = snapshot.index;
   await restoreState(replicas, partition, snapshot);
   enterStage(partition.applying, stage);
-  releaseSnapshot(replicas, partition, storedName(snapshot.data));
+  endSnapshotHold(replicas, partition, storedName(snapshot.data));
   // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.
   settleSkipped(partition, snapshot.index);
   noteApplied(replicas, partition, snapshot.index);

@@ -48,7 +48,7 @@ export const ledgerTopic: Topic<RemoteRequest, Outcome, Replicas> = {
   response: record<Omit<Outcome, 'ownResults'>>({
     receipt: optional(receiptCodec),
     isRecalled: flag,
-    horizon: whole,
+    forgottenStamp: whole,
   }),
   answer(replicas, { partitionId, rangeVersion, timeoutMs, bytes }) {
     const partition = ledPartition(replicas, partitionId);

@@ -146,7 +146,7 @@ export function withLog(replicas: Replicas, partitionId: PartitionId): Partition
   const partition =
     replicas.partitions.get(partitionId) ??
     [...replicas.ranges.retired].find((each) => each.id === partitionId && !isLogDropped(each));
-  if (partition === undefined || partition.ranging.applied.isReleased) return undefined;
+  if (partition === undefined || partition.ranging.applied.isEmptied) return undefined;
   const { log, progress, id } = partition.raft;
   return log.lastIndex > 0 || progress.has(id) ? partition : undefined;
 }

@@ -65,7 +65,7 @@ test('above their budget, large old results go, and their receipts stay', () => 
   assert.equal(add(ledger, { kind: 'expire', throughIndex: 5, throughStamp: 0 }).resultBytes, 0);
 });
 
-test('a merge keeps the higher sequence, and its expiry moves the horizon past both stamps', () => {
+test('a merge keeps the higher sequence, and its expiry moves `forgottenStamp` past both stamps', () => {
   const [early, late] = [write('a', 1, 90), write('a', 2, 50)];
   for (const [own, taken] of [
     [early, late],
@@ -78,7 +78,10 @@ test('a merge keeps the higher sequence, and its expiry moves the horizon past b
         ?.sequence,
       2,
     );
-    assert.equal(add(ledger, { kind: 'expire', throughIndex: 8, throughStamp: 0 }).horizon, 90);
+    assert.equal(
+      add(ledger, { kind: 'expire', throughIndex: 8, throughStamp: 0 }).forgottenStamp,
+      90,
+    );
   }
 });
 

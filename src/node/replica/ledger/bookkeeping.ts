@@ -125,7 +125,7 @@ function expire(ledger: Ledger, { throughIndex, throughStamp }: Expiry, place: E
       if (receipt.sinceIndex > throughIndex) continue;
       forget(ledger, receipt);
       if (nameOf(receipt).startsWith(keyPrefix))
-        ledger.horizon = Math.max(ledger.horizon, throughStamp);
+        ledger.forgottenStamp = Math.max(ledger.forgottenStamp, throughStamp);
     }
     ledger.expiredIndex = throughIndex;
   }
@@ -146,11 +146,11 @@ export function halfOf(
   split: { readonly place: EntryPlace; readonly range: Hashes },
 ): Ledger {
   const { place, range } = split;
-  const { horizon, resultBytes } = ledger;
+  const { forgottenStamp, resultBytes } = ledger;
   const part = {
     ...newLedger(),
     index: place.index,
-    horizon,
+    forgottenStamp,
     writes: new LazyMap(ledger.writes),
     decided: new LazyMap(ledger.decided),
     resultBytes,
@@ -169,7 +169,7 @@ export function halfOf(
 /** Adds the ledger of a merge's source. @param index of the merge, in the target's log */
 export function absorb(ledger: Ledger, source: Ledger, index: LogIndex): void {
   ledger.index = index;
-  ledger.horizon = Math.max(ledger.horizon, source.horizon);
+  ledger.forgottenStamp = Math.max(ledger.forgottenStamp, source.forgottenStamp);
   const own = [...ledger.decided.values()];
   const taken = receiptsOf(source).map((receipt) => ({ ...receipt, sinceIndex: index }));
   // Of too many decisions, the oldest of both must go.
@@ -197,7 +197,7 @@ export function keep(ledger: Ledger, given: Receipt): void {
   forget(ledger, oldest);
 }
 
-/** The later write of a session. It stands for both, so it must move the horizon past both when it is forgotten. */
+/** The later write of a session. It stands for both, so it must move `forgottenStamp` past both when it is forgotten. */
 function successor(former: Receipt, given: Receipt): Receipt {
   if (former.id === undefined || given.id === undefined) return given;
   const stamp = Math.max(former.id.stamp, given.id.stamp);
@@ -210,7 +210,7 @@ function forget(ledger: Ledger, receipt: Receipt): void {
   tableOf(ledger, receipt).delete(nameOf(receipt));
   if (receipt.id !== undefined) countSession(ledger, receipt.id.session, -1);
   ledger.resultBytes -= resultBytesOf(receipt);
-  ledger.horizon = Math.max(ledger.horizon, receipt.id?.stamp ?? 0);
+  ledger.forgottenStamp = Math.max(ledger.forgottenStamp, receipt.id?.stamp ?? 0);
 }
 
 /** Frees a quarter of the budget at once, because it visits every receipt. */

@@ -74,7 +74,7 @@ export function judge(
   if (request.kind === 'expire') return request;
   if (request.kind === 'decide') return judgeDecision(replicas, ledger, request);
   const { id } = request;
-  if (hasReceipt(ledger, id) || id.stamp <= ledger.horizon)
+  if (hasReceipt(ledger, id) || id.stamp <= ledger.forgottenStamp)
     return { kind: 'recallWrite', session: id.session };
   if (!ledger.writes.has(id.session)) checkSessionRoom(replicas, partition, id);
   if (request.kind === 'prepare') checkTicketRoom(partition, bytesOfCommands(request));
@@ -132,7 +132,7 @@ export function claim(ledger: Ledger, entry: LedgerEntry): void {
 }
 
 /** Notes that the entry is applied. */
-export function releaseClaim(ledger: Ledger, entry: LedgerEntry): void {
+export function endClaim(ledger: Ledger, entry: LedgerEntry): void {
   if (isChange(entry)) ledger.claimed.delete(subjectOf(entry));
   if (entry.kind === 'prepare') ledger.opening.delete(entry.id.session);
   if ('id' in entry && ledger.arriving.delete(entry.id.session))

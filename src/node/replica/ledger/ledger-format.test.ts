@@ -10,7 +10,7 @@ import { decodeLedger, encodeLedger, sliceBytesMin } from './ledger-format.ts';
 
 /** `count` tickets and as many receipts, each of about `bytes`. */
 function ledgerWith(count: number, bytes: number): Ledger {
-  const ledger = { ...newLedger(), index: count, horizon: 3 };
+  const ledger = { ...newLedger(), index: count, forgottenStamp: 3 };
   for (let index = 1; index <= count; index++) {
     const data = new Uint8Array(bytes).fill(index);
     const ticket = `t${index}`;

@@ -29,7 +29,7 @@ import {
 import { keep, receiptsOf } from './bookkeeping.ts';
 
 /** The tickets follow it, and then the receipts, up to the end of the part. */
-interface Head extends Pick<Ledger, 'index' | 'horizon' | 'placeholders'> {
+interface Head extends Pick<Ledger, 'index' | 'forgottenStamp' | 'placeholders'> {
   readonly ticketCount: number;
 }
 
@@ -75,7 +75,7 @@ const headCodec = versioned(
   1,
   record<Head>({
     index: whole,
-    horizon: whole,
+    forgottenStamp: whole,
     placeholders: record<Ledger['placeholders']>({ fromIndex: whole, throughIndex: whole }),
     ticketCount: whole,
   }),

@@ -21,7 +21,7 @@ import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/le
 import type { Partition } from '../state/partition.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
 import { sightingOf } from './deadlines.ts';
-import { ledgerOf, releaseClaim } from './judging.ts';
+import { endClaim, ledgerOf } from './judging.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
 
 interface AppliedEntry {
@@ -41,7 +41,7 @@ export function applyToLedger(
   const packed = ownResults?.map((result) => packResult(partition.machine, result));
   const results = packed?.every((each) => each !== undefined) ? packed : undefined;
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
-  releaseClaim(ledger, content);
+  endClaim(ledger, content);
   const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
   if (opened !== undefined) sightingOf(replicas, opened);
   replicas.peers.releases.hasLedger = true;
@@ -50,7 +50,7 @@ export function applyToLedger(
   return {
     receipt,
     isRecalled,
-    horizon: ledger.horizon,
+    forgottenStamp: ledger.forgottenStamp,
     ownResults: isRecalled ? undefined : ownResults,
   };
 }

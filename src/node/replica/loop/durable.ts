@@ -2,7 +2,7 @@ import { restartElectionTimer } from '../../../raft/raft.ts';
 import type { Message } from '../../../raft/types.ts';
 import { trimCache } from '../apply/tail-cache.ts';
 import { noteRangeStored } from '../ranges/screening.ts';
-import { endLoan } from '../ranges/splitting.ts';
+import { noteTargetStored } from '../ranges/splitting.ts';
 import { dropPassedDraft } from '../snapshots/receiving.ts';
 import { enqueueRestore } from '../snapshots/restoring.ts';
 import { noteBaseStored } from '../snapshots/stored.ts';
@@ -17,7 +17,7 @@ export function handleDurable(replicas: Replicas, request: StorageRequest): void
   if (write.base !== undefined) {
     noteBaseStored(replicas, partition);
     dropPassedDraft(replicas, partition);
-    endLoan(replicas, partition);
+    noteTargetStored(replicas, partition);
   }
   request.onDurable?.();
   if (partition.stopped !== undefined) return;

@@ -100,5 +100,5 @@ function needsTimer(replicas: Replicas, partition: Partition): boolean {
   if (isWaiting) return false;
   // A partition without a replica needs ticks until it has forgotten its leader, and until `control/partitions/strays.ts` has found its data.
   if (hearsLeader(replicas, { raft })) return true;
-  return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;
+  return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isEmptied;
 }

@@ -23,11 +23,11 @@ import type { Partition } from '../state/partition.ts';
 import { isLogDropped } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase } from '../storage/queue.ts';
-import { isLending } from './loans.ts';
+import { isNeededBySplit } from './in-memory.ts';
 import { dependentTarget } from './merging.ts';
 import { emptyMachine } from './range-machine.ts';
 
-const emptiedRange: RangeState = { ...firstRangeState, isReleased: true };
+const emptiedRange: RangeState = { ...firstRangeState, isEmptied: true };
 
 const emptiedData = encodeDescriptor({
   stored: undefined,
@@ -76,7 +76,7 @@ export function dropRetired(replicas: Replicas): void {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
-      if (isLending(replicas, partition)) continue;
+      if (isNeededBySplit(replicas, partition)) continue;
       if (isSealAwaited(replicas, partition)) {
         wantSnapshotFrom(replicas, partition, partition.ranging.sinceIndex);
         continue;

@@ -18,7 +18,7 @@ import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { durableSeal } from './loans.ts';
+import { durableSeal } from './in-memory.ts';
 
 /** The version of the partition's range in this node's map. */
 export function routedVersion(replicas: Replicas, partitionId: PartitionId): number {
@@ -30,7 +30,7 @@ export function isAtVersion(
   { ranging: { applied, isChanging } }: Partition,
   version: number,
 ): boolean {
-  if (isChanging || applied.isReleased) return false;
+  if (isChanging || applied.isEmptied) return false;
   return applied.version === version && applied.sealedFor === undefined;
 }
 

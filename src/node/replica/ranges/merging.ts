@@ -7,14 +7,14 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { storedData } from '../../shared/state-stream.ts';
 import { mergeLedger, storedLedger } from '../ledger/replica.ts';
-import { damagedBase, holdSnapshot, openStored, releaseSnapshot } from '../snapshots/stored.ts';
+import { damagedBase, endSnapshotHold, holdSnapshot, openStored } from '../snapshots/stored.ts';
 import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
 import { storedVersion } from './fence.ts';
-import { canCopy, durableSeal } from './loans.ts';
+import { canCopy, durableSeal } from './in-memory.ts';
 import { copyRange, replaceRange, type Sides } from './range-machine.ts';
 
 interface Merge {
@@ -78,7 +78,7 @@ async function readSource(
   } catch (error) {
     throw damagedBase(source.id, source.storage.baseIndex, error);
   } finally {
-    releaseSnapshot(replicas, source, stored.name);
+    endSnapshotHold(replicas, source, stored.name);
   }
 }
 
@@ -87,7 +87,7 @@ export function dependentTarget(replicas: Replicas, source: Partition): Partitio
   const { sealedFor, version } = durableSeal(replicas, source) ?? source.ranging.applied;
   const target = sealedFor === undefined ? undefined : replicas.partitions.get(sealedFor);
   if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
-  if (target.storage.durableBase?.range?.isReleased === true) return undefined;
+  if (target.storage.durableBase?.range?.isEmptied === true) return undefined;
   const reached = Math.min(storedVersion(target), target.ranging.applied.version);
   return reached < version ? target : undefined;
 }

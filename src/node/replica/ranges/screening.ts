@@ -18,7 +18,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { sealedSource, stepIn } from './fence.ts';
-import { durableSeal } from './loans.ts';
+import { durableSeal } from './in-memory.ts';
 import { awaitedParent } from './splitting.ts';
 
 /** What the core gets of an append: all, its first entries, or nothing. @throws MalformedBytesError */
@@ -30,7 +30,7 @@ export function screenAppend(
 ): AppendEntries | undefined {
   const { ranging, raft } = partition;
   if (message.term < raft.currentTerm) return message;
-  if (ranging.applied.isReleased) {
+  if (ranging.applied.isEmptied) {
     if (raft.progress.size === 0) askForSnapshot(replicas, partition, from);
     return undefined;
   }

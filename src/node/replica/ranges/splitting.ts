@@ -1,5 +1,5 @@
 // Makes the new partition of a split out of this replica's own state. The state of the range becomes a snapshot, and the new
-// replica installs it as if a leader had sent it; or it is copied in memory (`loans.ts`). The new log continues from the index
+// replica installs it as if a leader had sent it; or it is copied in memory (`in-memory.ts`). The new log continues from the index
 // and term of the split.
 
 import { keyRange } from '../../../cluster/hash-ranges.ts';
@@ -35,7 +35,7 @@ import { enqueueBase, enqueueCommit } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
-import { canCopy } from './loans.ts';
+import { canCopy } from './in-memory.ts';
 import { copyRange, machineFailed, type Sides } from './range-machine.ts';
 
 interface Split {
@@ -59,11 +59,15 @@ export async function seedTarget(
     return;
   const target = known ?? addPartition(replicas, targetId);
   if (target.storage.durableBase !== undefined) return;
-  const seed = canLend(replicas, { source, target }, split) ? seedInMemory : seedFromDisk;
+  const seed = canSplitInMemory(replicas, { source, target }, split) ? seedInMemory : seedFromDisk;
   await seed(replicas, { source, target }, split);
 }
 
-function canLend(replicas: Replicas, { source, target }: Sides, { entry }: Split): boolean {
+function canSplitInMemory(
+  replicas: Replicas,
+  { source, target }: Sides,
+  { entry }: Split,
+): boolean {
   // A snapshot from the leader may be replacing the source's log.
   if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
   if (source.stopped !== undefined || target.stopped !== undefined) return false;
@@ -87,13 +91,13 @@ async function seedInMemory(
     leadAfterSplit(replicas, { source, target }, split.entry.term),
   );
   await holdApplying(replicas, target, 'awaitingSplit', () =>
-    lend(replicas, { source, target }, split),
+    copyToTarget(replicas, { source, target }, split),
   );
 }
 
 /** @throws APPLY_FAILED */
-function lend(replicas: Replicas, { source, target }: Sides, split: Split): Promise<void> {
-  replicas.ranges.loans.set(target, source);
+function copyToTarget(replicas: Replicas, { source, target }: Sides, split: Split): Promise<void> {
+  replicas.ranges.splitSources.set(target, source);
   target.ledger = ledgerAfterSplit(source, 'target', split);
   if (target.ledger !== undefined) replicas.ledgerWork.expiring.add(target.id);
   return copyRange(replicas, { source, target }, split.step);
@@ -125,7 +129,7 @@ async function seedAgain(
   split: Split,
 ): Promise<void> {
   // This needs no room on the disk.
-  if (canCopy(source, target)) return lend(replicas, { source, target }, split);
+  if (canCopy(source, target)) return copyToTarget(replicas, { source, target }, split);
   const written = await storeRange(replicas, { source, target }, split);
   if (target.stopped !== undefined) throw target.stopped;
   if (written === undefined) return;
@@ -137,11 +141,11 @@ async function seedAgain(
 }
 
 /** Ends the loan of a replica that has stored a base of its own. Called when any base is durable. */
-export function endLoan(replicas: Replicas, target: Partition): void {
-  const source = replicas.ranges.loans.get(target);
+export function noteTargetStored(replicas: Replicas, target: Partition): void {
+  const source = replicas.ranges.splitSources.get(target);
   const { durableBase } = target.storage;
   if (source === undefined || durableBase === undefined || isBorrowed(durableBase)) return;
-  replicas.ranges.loans.delete(target);
+  replicas.ranges.splitSources.delete(target);
   takePostponedSnapshot(replicas, source);
 }
 

@@ -14,7 +14,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';
 import { sealedSource, stepIn } from './fence.ts';
-import { canCopy } from './loans.ts';
+import { canCopy } from './in-memory.ts';
 import { takeSource } from './merging.ts';
 import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
 import { noteRangeStored } from './screening.ts';
@@ -62,7 +62,7 @@ export async function tryApplyStep(
   if (step.kind === 'split')
     partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
   const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
-  ranging.applied = { version: step.version, sealedFor, isReleased: false };
+  ranging.applied = { version: step.version, sealedFor, isEmptied: false };
   ranging.sinceIndex = stored.index;
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));

@@ -27,7 +27,7 @@ export function storeRanges(replicas: Replicas, isRound: boolean): void {
       partitions.get(source.id),
       dependentTarget(replicas, source),
     ]),
-    ...ranges.loans.keys(),
+    ...ranges.splitSources.keys(),
   ];
   for (const partition of concerned) {
     if (

@@ -24,7 +24,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
 import { mergeTimestamp } from '../../shared/time/stamping.ts';
-import { isLending } from '../ranges/loans.ts';
+import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots/snapshots.ts';
@@ -78,7 +78,10 @@ export function beginSnapshotReceive(
     return;
   }
   endSnapshotReceive(partition);
-  if (nowMs(replicas) < partition.snapshots.receiveNotBeforeMs || isLending(replicas, partition))
+  if (
+    nowMs(replicas) < partition.snapshots.receiveNotBeforeMs ||
+    isNeededBySplit(replicas, partition)
+  )
     return;
   if (replicas.snapshots.receives.size >= receivesMax) return;
   const receive: SnapshotReceive = {
@@ -345,7 +348,7 @@ function install(
   }
   mergeTimestamp(replicas, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
-  if (!isLending(replicas, partition))
+  if (!isNeededBySplit(replicas, partition))
     stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(replicas, partition);
   if (isNeeded(partition, name)) return;

@@ -123,12 +123,13 @@ export async function restoreBase(
     machine,
     snapshots: { latest: snapshot },
   } = partition;
-  if (partition.ranging.applied.isReleased) {
+  if (partition.ranging.applied.isEmptied) {
     // A crash may have come before its own store was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
-  if (replicas.ranges.loans.has(partition)) return noteRestored(replicas, partition, descriptor);
+  if (replicas.ranges.splitSources.has(partition))
+    return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;

@@ -30,7 +30,7 @@ import {
   sendPiece,
   transmit,
 } from './pieces.ts';
-import { holdSnapshot, openStored, releaseSnapshot } from './stored.ts';
+import { endSnapshotHold, holdSnapshot, openStored } from './stored.ts';
 
 /** Starts a transfer that the core has requested. */
 export function startSnapshotSend(
@@ -311,7 +311,7 @@ function endSend(replicas: Replicas, send: SnapshotSend): void {
   const { partition, peer, stored } = send;
   replicas.snapshots.sends.delete(keyOf(partition, peer));
   send.timer?.cancel();
-  releaseSnapshot(replicas, partition, stored?.name);
+  endSnapshotHold(replicas, partition, stored?.name);
   if (!send.isPumping) void closeReader(replicas, send);
 }
 

@@ -19,7 +19,7 @@ import {
   sendPiece,
   transmit,
 } from './pieces.ts';
-import { holdSnapshot, openStored, releaseSnapshot } from './stored.ts';
+import { endSnapshotHold, holdSnapshot, openStored } from './stored.ts';
 
 /** Requested pieces queued for one peer; a leader never requests more at a time. */
 const waitingMax = peerWindowBytes / pieceBytesMax;
@@ -162,7 +162,7 @@ function failReading(replicas: Replicas, serve: SnapshotServe, error: unknown): 
 function endServe(replicas: Replicas, serve: SnapshotServe): void {
   replicas.snapshots.serves.delete(keyOf(serve.partition, serve.to));
   serve.timer?.cancel();
-  releaseSnapshot(replicas, serve.partition, serve.stored.name);
+  endSnapshotHold(replicas, serve.partition, serve.stored.name);
   if (!serve.isPumping) void closeReader(replicas, serve);
 }
 

@@ -23,7 +23,7 @@ import {
   StateStreamError,
 } from '../../shared/state-stream.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
-import { isLending } from '../ranges/loans.ts';
+import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotWait } from '../state/snapshots/snapshots.ts';
@@ -70,7 +70,7 @@ export function takeSnapshot(
   partition: Partition,
   position: { readonly index: LogIndex; readonly term: Term },
 ): Promise<void> | undefined {
-  if (partition.snapshots.taking !== undefined || isLending(replicas, partition)) {
+  if (partition.snapshots.taking !== undefined || isNeededBySplit(replicas, partition)) {
     // One snapshot at a time, and none that a loan forbids. The next one covers everything applied by then.
     partition.snapshots.isCheckpointDue = true;
     return undefined;
@@ -109,7 +109,11 @@ export function takePostponedSnapshot(replicas: Replicas, partition: Partition):
 function noteNotStored(replicas: Replicas, partition: Partition, failure: KommanderError): void {
   partition.snapshots.forPeerNotBeforeMs = retryAtMs(replicas);
   // Those that it borrows from cannot take a snapshot before it has.
-  for (let each: Partition | undefined = partition; each; each = replicas.ranges.loans.get(each))
+  for (
+    let each: Partition | undefined = partition;
+    each;
+    each = replicas.ranges.splitSources.get(each)
+  )
     each.snapshots.wait?.wait.fail(withoutEffect(failure));
 }
 

@@ -24,7 +24,7 @@ export function holdSnapshot({ snapshots }: Partition, name: string | undefined)
   if (name !== undefined) snapshots.holds.push(name);
 }
 
-export function releaseSnapshot(
+export function endSnapshotHold(
   replicas: Replicas,
   partition: Partition,
   name: string | undefined,
@@ -48,7 +48,7 @@ export async function openStored(
   let isHeld = true;
   const endHold = (): void => {
     // The store of a closed node removes nothing; the next start does.
-    if (isHeld && !replicas.node.isDrained) releaseSnapshot(replicas, partition, name);
+    if (isHeld && !replicas.node.isDrained) endSnapshotHold(replicas, partition, name);
     isHeld = false;
   };
   holdSnapshot(partition, name);
@@ -67,8 +67,8 @@ export async function openStored(
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
 export function noteBaseStored(replicas: Replicas, partition: Partition): void {
   sweepSnapshots(replicas, partition);
-  if (partition.storage.durableBase?.range?.isReleased !== true) return;
-  partition.applying.units.push({ kind: 'release' });
+  if (partition.storage.durableBase?.range?.isEmptied !== true) return;
+  partition.applying.units.push({ kind: 'emptyMachine' });
   replicas.turns.toApply.add(partition);
 }
 

@@ -10,7 +10,7 @@ export type ApplyUnit =
   | { readonly kind: 'system'; readonly entry: Entry; readonly type: string }
   | { readonly kind: 'restore'; readonly snapshot: Snapshot }
   | { readonly kind: 'snapshot'; readonly why: 'peer' | 'checkpoint' }
-  | { readonly kind: 'release' }
+  | { readonly kind: 'emptyMachine' }
   | { readonly kind: 'done'; readonly response: StorageApplied };
 
 /** Work on the state at one index (`pauses.ts`). */

@@ -56,7 +56,7 @@ export interface Outcome {
   readonly receipt: Receipt | undefined;
   /** The receipt is that of an earlier entry. */
   readonly isRecalled: boolean;
-  readonly horizon: number;
+  readonly forgottenStamp: number;
   /** What this node's state machine has just returned. */
   readonly ownResults?: readonly unknown[] | undefined;
 }
@@ -65,7 +65,7 @@ export interface Ledger {
   /** The last entry that it includes; 0 if there was none. After a start, it may be ahead of a machine with its own store. */
   index: LogIndex;
   /** Not below the stamp of any forgotten write. A write without a receipt is certainly new only if its stamp is above. */
-  horizon: number;
+  forgottenStamp: number;
   /** The last run of placeholders, inclusive. */
   placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
   /** By session. */
@@ -98,7 +98,7 @@ export interface Ledger {
 export function newLedger(): Ledger {
   return {
     index: 0,
-    horizon: 0,
+    forgottenStamp: 0,
     placeholders: { fromIndex: 1, throughIndex: 0 },
     writes: new LazyMap(),
     decided: new LazyMap(),

@@ -155,7 +155,7 @@ export function openPartition(options: {
     machine: options.machine,
     proposals: newProposals(),
     reads: newReads(options.firstReadContext),
-    applying: newApplying(base.index, range.isReleased ? base.index : commitIndex),
+    applying: newApplying(base.index, range.isEmptied ? base.index : commitIndex),
     leadership: newLeadership(),
     membership: newMembership(),
     storage: {

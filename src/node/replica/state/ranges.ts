@@ -4,7 +4,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { AppendEntries, LogIndex, Term } from '../../../raft/types.ts';
 import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 
-export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isReleased: false };
+export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isEmptied: false };
 
 export interface Ranging {
   applied: RangeState;
@@ -49,8 +49,8 @@ export interface NodeRanges<Partition> {
   readonly eager: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
   readonly retired: Set<Partition>;
-  /** The replicas with a borrowed base, each with the source of its split (`ranges/loans.ts`). */
-  readonly loans: Map<Partition, Partition>;
+  /** The replicas with a borrowed base, each with the source of its split (`ranges/splitSources.ts`). */
+  readonly splitSources: Map<Partition, Partition>;
   /** When the snapshots of steps in memory are due. */
   storeAtTick: number | undefined;
   /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. */
@@ -61,7 +61,7 @@ export function newNodeRanges<Partition>(): NodeRanges<Partition> {
   return {
     eager: new Map(),
     retired: new Set(),
-    loans: new Map(),
+    splitSources: new Map(),
     storeAtTick: undefined,
     restoreNow: undefined,
   };

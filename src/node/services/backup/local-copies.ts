@@ -14,7 +14,7 @@ import { isAtVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { holdLog } from '../../replica/snapshots/retention.ts';
 import { submitSnapshotWait } from '../../replica/snapshots/snapshots.ts';
-import { openStored, releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import { endSnapshotHold, openStored } from '../../replica/snapshots/stored.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { firstRangeState } from '../../replica/state/ranges.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
@@ -107,7 +107,7 @@ async function holdState(
   const release = (): void => {
     // The next start removes it.
     if (services.node.state !== 'closed')
-      releaseSnapshot(services.replicas, partition, snapshot.name);
+      endSnapshotHold(services.replicas, partition, snapshot.name);
   };
   if (range.version !== wanted.rangeVersion) {
     release();

@@ -15,11 +15,11 @@ import { replicaNodes } from '../../replica/comparison/verdicts.ts';
 import { handLeadershipOver } from '../../replica/leadership/handing-over.ts';
 import { addPause, cancelPause } from '../../replica/pauses.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
-import { isLending } from '../../replica/ranges/loans.ts';
+import { isNeededBySplit } from '../../replica/ranges/in-memory.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import type { CopiedState } from '../../replica/snapshots/replacing.ts';
 import { replaceState, storeCopy } from '../../replica/snapshots/replacing.ts';
-import { releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import { endSnapshotHold } from '../../replica/snapshots/stored.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { checkpointProposal } from '../../replica/state/proposals.ts';
 import type { CommitResult } from '../../shared/api/calls.ts';
@@ -140,7 +140,7 @@ function checkRebuildable(services: Services, partition: Partition, from: NodeId
     );
   if (
     changeOf(services.cluster.map, partitionId) !== undefined ||
-    isLending(services.replicas, partition)
+    isNeededBySplit(services.replicas, partition)
   )
     throw busy(partition, 'it is being split or merged');
 }
@@ -167,7 +167,7 @@ async function rebuildHere(work: Work): Promise<LogIndex> {
     copiedIndex = copy.index;
     // The second pause is in place before the first one ends.
     replacing = pausedAt(work, copy.index, () => installCopy(work, copy)).finally(() =>
-      releaseSnapshot(services.replicas, partition, copy.stored?.name),
+      endSnapshotHold(services.replicas, partition, copy.stored?.name),
     );
   });
   await replacing;

@@ -83,17 +83,17 @@ async function writeIn(
   routed: Routed,
 ): Promise<RoutedCommit> {
   const { write, to } = routed;
-  // Stamps from a wrong clock may have raised the horizon above the time.
-  let knownHorizon = services.replicas.partitions.get(to.partitionId)?.ledger?.horizon ?? 0;
+  // Stamps from a wrong clock may have raised `forgottenStamp` above the time.
+  let knownStamp = services.replicas.partitions.get(to.partitionId)?.ledger?.forgottenStamp ?? 0;
   const rangeVersion = routedVersion(services.replicas, to.partitionId);
   const routing = { to, rangeVersion, mayForward: write.mayForward, limits: write };
   const begunMs = nowMs(services);
   for (;;) {
-    const stamp = Math.max(knownHorizon + 1, services.time.hybrid.now());
+    const stamp = Math.max(knownStamp + 1, services.time.hybrid.now());
     const request = stampedRequest(services, { ...session, stamp }, routed);
     const submission = new Submission(services, request, routing);
     const outcome = await submission.send();
-    const { receipt, horizon } = outcome;
+    const { receipt, forgottenStamp } = outcome;
     const { id: partitionId } = submission.partition;
     if (receipt?.id?.sequence === session.sequence) {
       if (!hasFingerprint(request, receipt.id.fingerprint)) throw keyReused(partitionId);
@@ -107,8 +107,8 @@ async function writeIn(
       nowMs(services) - begunMs >= graceMs(services.replicas);
     if (submission.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
-    // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
-    knownHorizon = Math.max(stamp, horizon);
+    // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may begin anew.
+    knownStamp = Math.max(stamp, forgottenStamp);
     if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }
 }

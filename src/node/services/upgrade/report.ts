@@ -58,8 +58,8 @@ export const upgradeTopic: Topic<number, UpgradeReport, Services> = {
     const limits = limitsOf(services.replicas, { timeoutMs });
     const held = [...services.replicas.partitions.values()].filter(hasReplica);
     const replicas = await Promise.all(held.map((each) => reportReplica(services, each, limits)));
-    const { retired, loans } = services.replicas.ranges;
-    const isChanging = services.cluster.map.changes.length + retired.size + loans.size > 0;
+    const { retired, splitSources } = services.replicas.ranges;
+    const isChanging = services.cluster.map.changes.length + retired.size + splitSources.size > 0;
     const unreached = [...services.peers.replicaIds.keys()].filter(
       (peer) => peer !== services.settings.nodeId && !hasContact(services.peers, peer),
     );

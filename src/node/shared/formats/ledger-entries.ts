@@ -31,7 +31,7 @@ export interface WriteId {
   readonly session: string;
   /** Grows from one write of the session to the next. */
   readonly sequence: number;
-  /** Shows whether the ledger may have forgotten this write: see `Ledger.horizon`. */
+  /** Shows whether the ledger may have forgotten this write: see `Ledger.forgottenStamp`. */
   readonly stamp: number;
   /** A checksum of the write if the caller has named the session, and 0 otherwise. */
   readonly fingerprint: number;

@@ -69,14 +69,14 @@ const rangeFormatVersion = 2;
 const rangeCodec = record<RangeState>({
   version: whole,
   sealedFor: optional(whole),
-  isReleased: flag,
+  isEmptied: flag,
 });
 const partsMax = 64;
 
 export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
   const { stored, clock, machineIndex, parts, range } = descriptor;
   const writer = new ByteWriter(128);
-  const hasRange = range !== undefined && (range.version > 0 || range.isReleased);
+  const hasRange = range !== undefined && (range.version > 0 || range.isEmptied);
   writer.uint8(hasRange ? rangeFormatVersion : formatVersion);
   if (hasRange) rangeCodec.write(writer, range);
   writer.text(stored?.name ?? '');
@@ -103,7 +103,7 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   if (version !== formatVersion && version !== rangeFormatVersion)
     throw newerVersion(`format ${version}`);
   const range = version === formatVersion ? undefined : rangeCodec.read(reader);
-  if (range?.version === 0 && !range.isReleased)
+  if (range?.version === 0 && !range.isEmptied)
     throw new MalformedBytesError('a first range in the format of later ones');
   const name = reader.text();
   const metadata = { byteLength: reader.uint53(), checksum: reader.uint32() };
@@ -199,5 +199,5 @@ export interface RangeState {
   /** The target of its merge. It takes no more writes or reads. */
   readonly sealedFor: PartitionId | undefined;
   /** The replica was removed, and this node has given up its state. Only a snapshot brings it back. */
-  readonly isReleased: boolean;
+  readonly isEmptied: boolean;
 }

@@ -45,7 +45,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
 
 /** Leaves out the results of writes, because a replica may lack them. */
 function checksumOf(ledger: Ledger): number {
-  let sum = crc32([ledger.horizon, ...ledger.open.keys()].join());
+  let sum = crc32([ledger.forgottenStamp, ...ledger.open.keys()].join());
   for (const { place, sinceIndex, id } of receiptsOf(ledger))
     sum += place.index + sinceIndex + (id === undefined ? 0 : id.sequence + (id.stamp % 1_000_003));
   return sum;

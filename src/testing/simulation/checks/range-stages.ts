@@ -28,8 +28,8 @@ export function noteStage(world: World, life: Life, partition: Partition): void 
   const tell = (moment: Moment): void => tellMoment(world, moment, partitionId, life);
   if (isChanging && !former.isChanging) tell('stepBegun');
   if (stored > former.stored) tell('stepStored');
-  if (applied.isReleased !== former.applied.isReleased) {
-    world.coverage[applied.isReleased ? 'replicaReleased' : 'releasedCameBack'] += 1;
+  if (applied.isEmptied !== former.applied.isEmptied) {
+    world.coverage[applied.isEmptied ? 'replicaReleased' : 'releasedCameBack'] += 1;
     tell('released');
   } else if (applied.version > former.applied.version) {
     const isSkipped = life.restoredIndexes.get(partitionId) === sinceIndex;

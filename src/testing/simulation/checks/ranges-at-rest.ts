@@ -50,7 +50,7 @@ function replicaUnrest(world: World, life: Life, partitionId: PartitionId): stri
   }
   // No replica drops its data before the first change of the map.
   if (map.version === 0) return undefined;
-  if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isReleased === false)
+  if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isEmptied === false)
     return 'has not dropped its removed replica';
   return found.length > 0 ? 'has no replica, and keys in its state machine' : undefined;
 }

@@ -14,13 +14,16 @@ export function canCopy(...partitions: readonly (Partition | undefined)[]): bool
 }
 
 /** Whether the new partition of a split depends on this replica's log, whose base must not pass the split. */
-export function isLending({ ranges: { loans } }: Replicas, partition: Partition): boolean {
-  return loans.size > 0 && [...loans.values()].includes(partition);
+export function isNeededBySplit(
+  { ranges: { splitSources } }: Replicas,
+  partition: Partition,
+): boolean {
+  return splitSources.size > 0 && [...splitSources.values()].includes(partition);
 }
 
 /** A loan to a stopped replica never ends, so its source could neither compact its log nor catch up by a snapshot. */
-export function stopStrandedLenders(replicas: Replicas): void {
-  for (const [{ id, stopped }, source] of replicas.ranges.loans) {
+export function stopStrandedSources(replicas: Replicas): void {
+  for (const [{ id, stopped }, source] of replicas.ranges.splitSources) {
     if (stopped !== undefined && source.stopped === undefined && replicas.partitions.has(id))
       replicas.loop.stopPartition(source, stopped);
   }
