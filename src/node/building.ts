@@ -7,9 +7,7 @@ import { seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
-import { releasesMetadata, storedReleases } from './control/gossip/releases.ts';
 import { encodeStarts, nextStart, storedStarts } from './control/gossip/starts.ts';
-import { findStarts } from './control/gossip/untimed-starts.ts';
 import type { FirstState } from './control/joining/first-state.ts';
 import { storedPartitions } from './control/joining/first-state.ts';
 import { followMap } from './control/map/committing.ts';
@@ -24,6 +22,7 @@ import { answerTopics, failUnsentCalls } from './peers/calls.ts';
 import type { Peers } from './peers/context.ts';
 import { newPeers } from './peers/context.ts';
 import { Outbox } from './peers/outbox.ts';
+import { releasesMetadata, storedReleases } from './peers/releases.ts';
 import type { Presence } from './presence.ts';
 import { stopPartition } from './replica/failure.ts';
 import { handleDurable } from './replica/loop/durable.ts';
@@ -34,7 +33,7 @@ import { baseDescriptor } from './replica/snapshots/stored.ts';
 import type { Replicas } from './replica/state/context.ts';
 import { newReplicas } from './replica/state/context.ts';
 import { storedPromises } from './replica/state/reads.ts';
-import { partitionWrite } from './replica/storage/queue.ts';
+import { partitionWrite, storeMeta } from './replica/storage/queue.ts';
 import { replicaTopics } from './replica/topics.ts';
 import { scheduleTurn } from './replica/turns.ts';
 import { noteUnwatched } from './services/diagnosis/history.ts';
@@ -74,15 +73,15 @@ export async function buildHost(
   // Request ids start above those of earlier starts, whose responses may still arrive.
   const firstRequestId = writeMark(time, markMeta);
   const { startId } = presence.identity;
-  const starts = findStarts(contents.meta);
-  const ownStart = nextStart(starts.own, contents.meta, {
+
+  const ownStart = nextStart(contents.meta, {
     nodeId: settings.nodeId,
     nonce: must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce').nonce,
     incarnation,
     startId,
     syncedAt: 0,
   });
-  const releases = storedReleases({ settings, genesis, roster, starts }, contents.meta);
+  const releases = storedReleases({ settings, genesis, roster }, contents.meta);
   await wal.write({
     writes: stored
       .filter(({ isNew }) => isNew)
@@ -98,8 +97,8 @@ export async function buildHost(
       [metaKeys.acceptor, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
-      ...starts.changes,
-      [starts.keys.own, encodeStarts([ownStart])],
+
+      [metaKeys.ownStarts, encodeStarts([ownStart])],
       ...markMeta,
     ]),
     sync: true,
@@ -130,9 +129,10 @@ export async function buildHost(
       },
     }),
     scheduleFlush: () => scheduleTurn(replicas),
+    storeMeta: (key, value) => storeMeta(replicas, key, value),
     replicaIds,
     releases,
-    starts: storedStarts(starts.members),
+    starts: storedStarts(contents.meta),
   });
   const replicas: Replicas = newReplicas(shared, {
     peers,

@@ -2,11 +2,8 @@
 
 import { must } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
-import {
-  decodeAnswer,
-  encodeAnswer,
-  type NewcomerAnswer,
-} from '../../src/node/control/gossip/direct-requests.ts';
+import { ownGeneration } from '../../src/base/release.ts';
+import { decodeAnswer, encodeAnswer } from '../../src/node/control/gossip/direct-requests.ts';
 import type { GenesisItem, Transport } from '../../src/ports/transport.ts';
 
 /** Renames what arrives of `type` to a type of the library that no node has ever heard of. */
@@ -50,23 +47,23 @@ export function withoutRoster(transport: Transport): Transport {
 
 /** Sends what releases send whose partition map cannot change. */
 export function withoutMap(transport: Transport): Transport {
-  return altered(transport, { mapVersion: undefined }, { keyRouting: undefined });
+  return altered(transport, { mapVersion: undefined }, 2);
 }
 
-/** Sends what releases send that have no sessions. */
+/** Gossips as releases do that have no sessions. It answers as this release, like a node that is downgraded after its admission. */
 export function withoutLevel(transport: Transport): Transport {
   return altered(transport, { level: undefined, clusterLevel: undefined });
 }
 
 /** Sends what releases send that give no reports. */
 export function withoutReports(transport: Transport): Transport {
-  return altered(transport, { level: 1, clusterLevel: 1, hasLedger: undefined });
+  return altered(transport, { level: 1, clusterLevel: 1, hasLedger: undefined }, 4);
 }
 
 function altered(
   transport: Transport,
   genesis: Partial<GenesisItem>,
-  newcomer: Partial<NewcomerAnswer> = {},
+  generation = ownGeneration,
 ): Transport {
   return {
     ...transport,
@@ -77,10 +74,10 @@ function altered(
           return context.identity;
         },
         async answer(from, question) {
-          const { about: _, ...answer } = decodeAnswer(
+          const answer = decodeAnswer(
             must(await context.answer?.(from, question), 'a node answers'),
           );
-          return encodeAnswer(answer.kind === 'member' ? answer : { ...answer, ...newcomer });
+          return encodeAnswer({ ...answer, about: { ...answer.about, generation } });
         },
       }),
     send(peer, lane, { timestamp, items }, sent) {

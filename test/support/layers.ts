@@ -8,7 +8,6 @@ import { buildHost } from '../../src/node/building.ts';
 import { firstStateOf } from '../../src/node/control/joining/first-state.ts';
 import type { Host } from '../../src/node/host.ts';
 import { tryNoteConnected } from '../../src/node/peers/contact.ts';
-import { noteVersions } from '../../src/node/peers/table.ts';
 import { newPresence } from '../../src/node/presence.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { enterState } from '../../src/node/shared/lifecycle.ts';
@@ -67,5 +66,5 @@ export function connect({ peers }: Host, peer: NodeId): void {
   const release = { generation: ownGeneration, holdGeneration: ownGeneration };
   tryNoteConnected(peers, peer);
   const record = must(peers.table.get(peer), 'only a member is connected');
-  noteVersions(record, { ...release, rosterVersion: 0, mapVersion: 0 });
+  record.told = { ...release, rosterVersion: 0, mapVersion: 0 };
 }

@@ -14,6 +14,7 @@ import {
 import { checkedWanted, rolesAmong, type WantedRole } from '../../cluster/wanted-members.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { checkUpgraded } from '../peers/features.ts';
 import { partitionOf } from '../replica/replicas.ts';
 import type { SetMembersResult } from '../shared/api/node.ts';
 import { badArgument } from '../shared/bad-argument.ts';
@@ -26,7 +27,7 @@ import {
   type PartitionSteps,
   planPartitions,
 } from './members/partition-steps.ts';
-import { checkUpgraded, commitRoster, refreshRoster } from './members/roster-changes.ts';
+import { commitRoster, refreshRoster } from './members/roster-changes.ts';
 import type { Operation } from './operation.ts';
 import { pause, timedOut, writeLimits } from './operation.ts';
 import type { Control } from './state/context.ts';
@@ -72,7 +73,7 @@ export async function setMembers(
     ({ nodeId }) => roles.get(nodeId) === 'removed',
   );
   const removed = leaving.map(({ nodeId }) => nodeId);
-  if (removed.length > 0) checkUpgraded(control, removed);
+  if (removed.length > 0) checkUpgraded(control.peers, 'roster', { leaving: removed });
   const exact: Goal = {
     partitions,
     replicaIds: new Map(control.peers.replicaIds),

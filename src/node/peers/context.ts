@@ -1,18 +1,30 @@
 // What a node keeps about the other nodes, and its ways to reach them.
 
-import type { MemberStart, NodeId, Transport } from '../../ports/transport.ts';
+import type { Endpoint, MemberStart, NodeId, Transport } from '../../ports/transport.ts';
 import type { Shared } from '../shared/context.ts';
 import type { Outbox } from './outbox.ts';
 import type { Answers, PeerCalls } from './pending-calls.ts';
-import type { Releases } from './releases.ts';
-import type { MemberTable } from './table.ts';
+import type { MemberTable, Release } from './table.ts';
 import { newPeer } from './table.ts';
+
+/** What a node knows about releases, beside that of each peer. */
+export interface Releases {
+  readonly own: Release;
+  /** The level (`levelOf`) that all members are known to have. It is stored, so that a member may be down later. */
+  clusterLevel: number;
+  /** Whether some partition has applied an entry of the ledger, here or on a peer. */
+  hasLedger: boolean;
+  /** Where this node had moved before its upgrade. */
+  readonly inheritedEndpoint: Endpoint | undefined;
+}
 
 export interface Peers extends Shared, MemberTable {
   readonly transport: Transport;
   readonly outbox: Outbox;
   /** Makes sure that the outbox is flushed soon. */
   readonly scheduleFlush: () => void;
+  /** Stores metadata with the next write. */
+  readonly storeMeta: (key: string, value: Uint8Array) => void;
   readonly calls: PeerCalls;
   readonly answers: Answers;
   /** The functions that end the pauses of callers who wait to try again. */
@@ -26,7 +38,10 @@ export function newPeers(
   {
     starts,
     ...given
-  }: Pick<Peers, 'transport' | 'outbox' | 'scheduleFlush' | 'replicaIds' | 'releases'> & {
+  }: Pick<
+    Peers,
+    'transport' | 'outbox' | 'scheduleFlush' | 'storeMeta' | 'replicaIds' | 'releases'
+  > & {
     readonly starts: ReadonlyMap<NodeId, MemberStart>;
   },
 ): Peers {

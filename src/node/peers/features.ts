@@ -1,26 +1,28 @@
-// The table of features that earlier releases lack, and what keeps a cluster from using one. Releases are counted in
-// generations. `upgrade/releases.ts` learns those of the peers.
+// The features that earlier releases lack, and the gate that keeps a cluster from using one before all members have it.
+// Releases are counted in generations; `releases.ts` learns those of the peers.
 
+import { KommanderError } from '../../base/errors.ts';
+import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { FeatureName, FeatureObstacle } from '../shared/api/upgrade.ts';
+import { encodeNumber, metaKeys } from '../shared/formats/meta.ts';
 import type { Peers } from './context.ts';
-import type { Release } from './releases.ts';
-import type { PeerTable } from './table.ts';
-import { connectedIds } from './table.ts';
+import type { PeerTable, Release } from './table.ts';
+import { connectedIds, isConnected } from './table.ts';
 
 interface Feature {
-  /** The first that has it. */
+  /** The first generation that has the feature. */
   readonly generation: number;
-  /** For people. */
+  /** The name in messages and in the status of an upgrade. */
   readonly title: string;
-  /** Present if earlier releases stop at what it writes, or misread it. Its first use then needs all members; other features need two. */
+  /** Present if earlier releases misread what the feature writes, or stop at it. All members must then have it before its first use; other features concern only the two nodes that use them. */
   readonly stored?: {
-    /** Absent if what it writes does not last. */
+    /** Absent if what the feature writes does not last. */
     readonly isUsed?: (peers: Peers) => boolean;
-    /** Only a new cluster can begin to use it, so every node knows whether it is in use. */
+    /** Only a new cluster can begin to use the feature, so every node knows whether it is in use. */
     readonly isSetAtGenesis?: true;
-    /** Whether a member that was not heard since this node's start is known to have it. */
-    readonly isRemembered: (peers: Peers, peer: NodeId) => boolean;
+    /** Whether a member that was not heard since this node's start has the feature. By default the cluster's level tells. */
+    readonly isRemembered?: (peers: Peers, peer: NodeId) => boolean;
   };
 }
 
@@ -50,7 +52,6 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'sessions and tickets',
     stored: {
       isUsed: ({ releases }) => releases.hasLedger,
-      isRemembered: ({ releases }) => releases.clusterLevel >= 1,
     },
   },
   leases: { generation: 4, title: 'lease reads and bounded reads' },
@@ -59,12 +60,12 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   loans: {
     generation: 5,
     title: 'splits and merges in memory',
-    stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 2 },
+    stored: {},
   },
   fingerprints: {
     generation: 6,
     title: 'repeated writes with their properties in another order',
-    stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 3 },
+    stored: {},
   },
   gaps: {
     generation: 6,
@@ -73,12 +74,17 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
       isSetAtGenesis: true,
       isUsed: ({ cluster: { genesis } }) => genesis.gaps !== undefined,
       isRemembered: ({ releases, cluster: { genesis } }) =>
-        genesis.gaps !== undefined || releases.clusterLevel >= 3,
+        genesis.gaps !== undefined || releases.clusterLevel >= levelOf(6),
     },
   },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
+
+/** A generation as it is sent and stored: how far it is beyond the one that brought the map. */
+export function levelOf(generation: number): number {
+  return Math.max(0, generation - features.map.generation);
+}
 
 /** The release of a member, which may be this node; undefined if it was not heard since this node's start. */
 export function releaseOf(peers: Peers, nodeId: NodeId): Release | undefined {
@@ -133,19 +139,14 @@ function reasonAgainst(
   const release = releaseOf(peers, nodeId);
   if (release !== undefined && release.generation < generation) return 'earlierRelease';
   if (stored === undefined) return undefined;
-  if (release === undefined) return stored.isRemembered(peers, nodeId) ? undefined : 'unheard';
+  if (release === undefined) {
+    const isKnown =
+      stored.isRemembered?.(peers, nodeId) ?? peers.releases.clusterLevel >= levelOf(generation);
+    return isKnown ? undefined : 'unheard';
+  }
   // A hold protects nothing once the way back is gone.
   const isHeld = release.holdGeneration < generation && neededGeneration(peers) < generation;
   return isHeld ? 'hold' : undefined;
-}
-
-/** Why a feature is refused, if a member holds it off. */
-export function holdRefusal(peers: Peers, name: FeatureName): string | undefined {
-  const holder = obstaclesOf(peers, name).find(({ reason }) => reason === 'hold');
-  return (
-    holder &&
-    `"${holder.nodeId}" keeps the way back to an earlier version: restart all nodes without holdGeneration (--hold-generation) first`
-  );
 }
 
 /** Why a node must get no replicas, if they would stop at what the cluster has written. */
@@ -163,8 +164,128 @@ export function releaseRefusal(
   );
 }
 
-/** A connected member whose release keeps the map from changing. */
-export function earlierMember(peers: Peers): NodeId | undefined {
-  if (peers.cluster.map.version > 0) return undefined;
-  return connectedIds(peers).find((peer) => peerLacks(peers, peer, 'map'));
+/** The features whose first use callers ask for, and how each is refused. Others are simply not used while `isAvailable` is false. */
+const gates: Readonly<Record<GatedName, Gate>> = {
+  roster: {
+    isPassed: ({ roster }) => roster.version > 0,
+    earlier: 'runs an earlier version, which cannot do this: upgrade all nodes first',
+    refused: rosterRefused,
+    unheard: (nodeIds) =>
+      rosterRefused(
+        `${nodeIds.join(', ')} may run an earlier version: start every node with this version once, or remove those that are gone`,
+      ),
+  },
+  map: {
+    isPassed: ({ map }) => map.version > 0,
+    earlier: 'runs an earlier version: upgrade all nodes first',
+    refused: (reason) => partitionRefused(0, reason),
+    unheard: (nodeIds) =>
+      partitionBusy(
+        0,
+        `${nodeIds.join(', ')} may run an earlier version: for the first change, start all nodes, or remove those that are gone`,
+      ),
+  },
+  sessions: {
+    // Each partition passes with its own first entry of the ledger.
+    isPassed: () => false,
+    earlier: 'runs an earlier version: upgrade all nodes first',
+    refused: sessionsRefused,
+    unheard: ([peer = '']) =>
+      sessionsRefused(
+        `"${peer}" may run an earlier version: start that node once, or remove it`,
+        peer,
+      ),
+  },
+};
+
+type GatedName = 'roster' | 'map' | 'sessions';
+
+interface Gate {
+  /** Whether the cluster has committed the first use. */
+  readonly isPassed: (cluster: Peers['cluster']) => boolean;
+  /** What is said of a peer whose release lacks the feature. */
+  readonly earlier: string;
+  /** The error for an obstacle that only an operator can remove. */
+  readonly refused: (reason: string, peer: NodeId) => KommanderError;
+  /** The error for members whose present release is not known. */
+  readonly unheard: (nodeIds: readonly NodeId[]) => KommanderError;
+}
+
+interface GateOptions {
+  /** The last obstacle to look for, of `earlierRelease`, `hold` and `unheard` in this order. A check ahead of the commit may stop early. */
+  readonly upTo?: FeatureObstacle['reason'];
+  /** Members that do not count while they are down: one that never comes back could not be removed otherwise. */
+  readonly leaving?: readonly NodeId[];
+}
+
+/**
+ * Refuses the first use of a feature unless every member is known to have it.
+ *
+ * @throws MEMBERSHIP_REFUSED for the roster; PARTITION_REFUSED, PARTITION_BUSY for the map; UPGRADE_NEEDED for sessions
+ */
+export function checkUpgraded(
+  peers: Peers,
+  name: GatedName,
+  { upTo = 'unheard', leaving = [] }: GateOptions = {},
+): void {
+  const gate = gates[name];
+  if (gate.isPassed(peers.cluster)) return;
+  // The level must be stored with the first use. A lone node has heard none, and the member that held it down may be removed.
+  if (name === 'sessions' && peers.releases.clusterLevel === 0) reviewLevel(peers, 0);
+  const earlier = earlierMember(peers, name);
+  if (earlier !== undefined) throw gate.refused(`"${earlier}" ${gate.earlier}`, earlier);
+  if (upTo === 'earlierRelease') return;
+  const obstacles = obstaclesOf(peers, name);
+  const holder = obstacles.find(({ reason }) => reason === 'hold')?.nodeId;
+  if (holder !== undefined) {
+    const reason = `"${holder}" keeps the way back to an earlier version: restart all nodes without holdGeneration (--hold-generation) first`;
+    throw gate.refused(reason, holder);
+  }
+  if (upTo === 'hold') return;
+  // A peer that ran an earlier release when it went down may come back upgraded.
+  const unheard = obstacles
+    .map(({ nodeId }) => nodeId)
+    .filter((peer) => isConnected(peers, peer) || !leaving.includes(peer));
+  if (unheard.length > 0) throw gate.unheard(unheard);
+}
+
+/** A connected member whose release keeps the cluster from the first use of a feature. */
+export function earlierMember(peers: Peers, name: GatedName): NodeId | undefined {
+  if (gates[name].isPassed(peers.cluster)) return undefined;
+  return connectedIds(peers).find((peer) => peerLacks(peers, peer, name));
+}
+
+/** Whether a feature may become available without an operator, once all members are heard. */
+export function mayBecomeAvailable(peers: Peers, name: FeatureName): boolean {
+  return obstaclesOf(peers, name).every(({ reason }) => reason === 'unheard');
+}
+
+/**
+ * Stores the level that all members are known to have, if it has changed.
+ *
+ * @param unheardLevel counts for the members that this node has not heard itself
+ */
+export function reviewLevel(peers: Peers, unheardLevel: number): void {
+  const levels = [...peers.replicaIds.keys()].map((nodeId) => {
+    const release = releaseOf(peers, nodeId);
+    return release === undefined ? unheardLevel : levelOf(release.generation);
+  });
+  const level = Math.min(...levels);
+  if (level === peers.releases.clusterLevel) return;
+  peers.releases.clusterLevel = level;
+  peers.storeMeta(metaKeys.clusterLevel, encodeNumber(level));
+}
+
+function rosterRefused(reason: string): KommanderError {
+  return new KommanderError(`the members cannot be changed now: ${reason}; nothing was changed`, {
+    code: 'MEMBERSHIP_REFUSED',
+    details: { partitionId: 0, reason },
+  });
+}
+
+function sessionsRefused(reason: string, peer: NodeId): KommanderError {
+  return new KommanderError(
+    `sessions and tickets are not available, and nothing was written; ${reason}`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
 }

@@ -1,35 +1,91 @@
-// What a node knows about its own release and those of its peers.
+// How nodes learn each other's releases, and what a node must remember of an upgrade. The released generations are 1 and 5.
+// Generation 1 has no roster, map, calls or stored starts, and is recognized by what its gossip leaves out. What a generation
+// can do is in `features.ts`.
 
-import type { Endpoint } from '../../ports/transport.ts';
+import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { ownGeneration } from '../../base/release.ts';
+import { memberNamed } from '../../cluster/roster.ts';
+import type { Endpoint, GenesisItem } from '../../ports/transport.ts';
+import type { Cluster } from '../shared/context.ts';
+import { decodeMetadata, decodeNumber, metaKeys } from '../shared/formats/meta.ts';
+import type { NodeSettings } from '../shared/options.ts';
+import type { Peers, Releases } from './context.ts';
+import { features, levelOf, reviewLevel } from './features.ts';
+import type { PeerRecord } from './table.ts';
 
-/** Later generations tell how far they are beyond this one: their level. Earlier ones are known by what they leave out. */
-export const generationWithoutLevel = 3;
+type Metadata = ReadonlyMap<string, Uint8Array>;
+type Opening = Pick<Cluster, 'genesis' | 'roster'> & { readonly settings: NodeSettings };
 
-/** A generation as it is sent and stored. */
-export function levelOf(generation: number): number {
-  return Math.max(0, generation - generationWithoutLevel);
+/** @throws WAL_CORRUPT */
+export function storedReleases(opening: Opening, meta: Metadata): Releases {
+  return {
+    own: { generation: ownGeneration, holdGeneration: opening.settings.holdGeneration },
+    clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
+    hasLedger: false,
+    inheritedEndpoint: inheritedEndpointOf(opening, meta),
+  };
 }
 
-export interface Release {
-  readonly generation: number;
-  /** The node keeps the way back to this generation. Its own, if it holds nothing off. */
-  readonly holdGeneration: number;
+/** The metadata that a start must store for `storedReleases`. */
+export function releasesMetadata({ inheritedEndpoint }: Releases): [string, Uint8Array][] {
+  if (inheritedEndpoint === undefined) return [];
+  return [[metaKeys.inheritedEndpoint, utf8Bytes(inheritedEndpoint)]];
 }
 
-/** Keys of the metadata. */
-export interface StartKeys {
-  readonly own: string;
-  readonly members: string;
+/**
+ * Where this node had moved while it ran generation 1, which commits no moves. If the node committed that move now, the mere
+ * upgrade would end the way back.
+ */
+function inheritedEndpointOf(
+  { settings, genesis, roster }: Opening,
+  meta: Metadata,
+): Endpoint | undefined {
+  if (roster.version > 0 || !genesis.isComplete || !meta.has(metaKeys.incarnation))
+    return undefined;
+  // A lone node hears no level.
+  const isUpgrade = !meta.has(
+    roster.members.length > 1 ? metaKeys.clusterLevel : metaKeys.ownStarts,
+  );
+  const endpoint = settings.advertise ?? settings.members?.get(settings.nodeId);
+  if (isUpgrade && endpoint !== memberNamed(roster, settings.nodeId)?.endpoint) return endpoint;
+  const stored = meta.get(metaKeys.inheritedEndpoint);
+  return stored && decodeMetadata('an endpoint', () => utf8Text(stored));
 }
 
-export interface Releases {
-  readonly own: Release;
-  /** The level that all members are known to have. Stored, so that a member may be down later. */
-  clusterLevel: number;
-  /** Some partition has applied an entry of the ledger, here or on a peer. */
-  hasLedger: boolean;
-  /** Where this node had moved before its upgrade. */
-  readonly inheritedEndpoint: Endpoint | undefined;
-  /** Where this directory keeps its starts (`untimed-starts.ts`). */
-  readonly startKeys: StartKeys;
+/** What this node's gossip says about releases. */
+export function toldRelease({
+  own,
+  clusterLevel,
+  hasLedger,
+}: Releases): Pick<GenesisItem, 'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger'> {
+  return {
+    level: levelOf(ownGeneration),
+    clusterLevel,
+    holdGeneration: own.holdGeneration < ownGeneration ? own.holdGeneration : undefined,
+    hasLedger: hasLedger || undefined,
+  };
+}
+
+/** Takes what a peer's gossip says about its release, its tables, and the releases of the others. */
+export function hearRelease(
+  peers: Peers,
+  peer: PeerRecord,
+  item: GenesisItem,
+  rosterVersion: number,
+): void {
+  const generation = generationOf(item);
+  const { holdGeneration = generation, mapVersion = 0, clusterLevel = 0 } = item;
+  peer.told = { generation, holdGeneration, rosterVersion, mapVersion };
+  if (item.hasLedger === true) noteLedgerUsed(peers);
+  reviewLevel(peers, Math.max(peers.releases.clusterLevel, clusterLevel));
+}
+
+function generationOf({ roster, mapVersion, level = 0 }: GenesisItem): number {
+  if (roster === undefined) return 1;
+  return mapVersion === undefined ? features.roster.generation : features.map.generation + level;
+}
+
+/** Some partition has applied an entry of the ledger, here or on a peer. */
+export function noteLedgerUsed({ releases }: Peers): void {
+  releases.hasLedger = true;
 }

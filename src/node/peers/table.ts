@@ -3,7 +3,6 @@
 
 import type { Endpoint, MemberAddress, MemberStart, NodeId } from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
-import type { Release } from './releases.ts';
 
 /** A peer as the other layers see it. */
 export type Peer = Readonly<PeerRecord>;
@@ -34,8 +33,14 @@ export interface PeerRecord {
   clockReading: Promise<void> | undefined;
 }
 
+export interface Release {
+  readonly generation: number;
+  /** The node keeps the way back to this generation. It equals `generation` if the node holds no feature off. */
+  readonly holdGeneration: number;
+}
+
 /** The release of a peer, and the versions of its tables. A release whose tables cannot change has version 0 of both. */
-export interface PeerVersions extends Release {
+interface PeerVersions extends Release {
   readonly rosterVersion: number;
   readonly mapVersion: number;
 }
@@ -116,11 +121,6 @@ function setReplicaId(members: MemberTable, nodeId: NodeId, replicaId: ReplicaId
   members.nodeIds.delete(members.replicaIds.get(nodeId) ?? 0);
   members.nodeIds.set(replicaId, nodeId);
   members.replicaIds.set(nodeId, replicaId);
-}
-
-/** Keeps what a peer has said about its release and its tables. */
-export function noteVersions(peer: PeerRecord, told: PeerVersions): void {
-  peer.told = told;
 }
 
 /** Keeps the last known start of a peer, or forgets it. The caller stores it. */

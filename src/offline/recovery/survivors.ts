@@ -5,7 +5,6 @@ import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { Roster } from '../../cluster/roster.ts';
 import { decodeSystemState, type SystemState } from '../../cluster/system-state.ts';
 import { isBehind, nextStart, storedStarts } from '../../node/control/gossip/starts.ts';
-import { findStarts } from '../../node/control/gossip/untimed-starts.ts';
 import {
   type Admission,
   clusterIdOf,
@@ -135,15 +134,15 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
       'has never taken part in a cluster, or its record of that is damaged; leave it out',
     );
   const [roster, map] = [storedRoster(genesis, meta), storedMap(genesis, meta)];
-  const starts = findStarts(meta);
-  const start = nextStart(starts.own, meta, {
+
+  const start = nextStart(meta, {
     nodeId,
     nonce: admission.nonce,
     incarnation: incarnation + 1,
     startId: '',
     syncedAt: 0,
   });
-  const peerStarts = storedStarts(starts.members);
+  const peerStarts = storedStarts(meta);
   return { ...admission, start, peerStarts, nodeId, incarnation, clockFloor, genesis, roster, map };
 }
 

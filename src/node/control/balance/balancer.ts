@@ -2,6 +2,7 @@
 
 import { type MapCommand, nextMap } from '../../../cluster/map-commands.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { checkUpgraded } from '../../peers/features.ts';
 import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -9,7 +10,7 @@ import type { BalanceMethods } from '../../shared/api/balance.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { awaitFinished, checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
+import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { explainTopic } from './explaining.ts';
@@ -86,7 +87,7 @@ async function beginOperation(
   checkOpen(control.replicas);
   const limits = limitsOf(control.replicas, checkedOptions(options));
   await refreshMap(control, limits);
-  checkNoEarlierMember(control);
+  checkUpgraded(control.peers, 'map', { upTo: 'earlierRelease' });
   return { control, limits, isChanging: false };
 }
 

@@ -36,7 +36,7 @@ export type Question =
   | { readonly kind: 'prepare'; readonly ballot: number }
   | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
 
-/** What a node of generation 5 or later adds to its answers. */
+/** What every answer says about the node that gives it. */
 interface About {
   /** The version of its package. */
   readonly release: string;
@@ -61,7 +61,7 @@ export interface MemberAnswer {
   readonly roster: Roster;
   /** Why the member has not admitted the asking node yet. */
   readonly problem: string | undefined;
-  readonly about?: About;
+  readonly about: About;
 }
 
 /** The answer of a node without a cluster. */
@@ -73,11 +73,10 @@ export interface NewcomerAnswer {
   /** The node's option `bootstrapExpect`; 0 if the node only joins. */
   readonly expectedCount: number;
   readonly partitionCount: number;
-  /** Undefined in releases whose partition map cannot change. */
-  readonly keyRouting: KeyRouting | undefined;
+  readonly keyRouting: KeyRouting;
   /** Whether the node has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
-  readonly about?: About;
+  readonly about: About;
 }
 
 export type Answer = MemberAnswer | NewcomerAnswer;
@@ -169,10 +168,10 @@ export function encodeAnswer(answer: Answer): Uint8Array {
     writer.varint(answer.expectedCount);
     writer.varint(answer.partitionCount);
     writer.uint8(Number(answer.isGranted));
-    if (answer.keyRouting === undefined) return writer.finish();
+
     writer.uint8(keyRoutings.indexOf(answer.keyRouting));
   }
-  if (answer.about !== undefined) aboutCodec.write(writer, answer.about);
+  aboutCodec.write(writer, answer.about);
   return writer.finish();
 }
 
@@ -191,7 +190,7 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
       genesis,
       roster,
       problem: reader.text() || undefined,
-      ...aboutIn(reader),
+      about: aboutCodec.read(reader),
     };
   }
   return {
@@ -201,13 +200,9 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
     expectedCount: reader.varint(),
     partitionCount: reader.varint(),
     isGranted: reader.choice([false, true]),
-    keyRouting: reader.remaining === 0 ? undefined : reader.choice(keyRoutings),
-    ...aboutIn(reader),
+    keyRouting: reader.choice(keyRoutings),
+    about: aboutCodec.read(reader),
   };
-}
-
-function aboutIn(reader: ByteReader): Pick<Answer, 'about'> {
-  return reader.remaining === 0 ? {} : { about: aboutCodec.read(reader) };
 }
 
 function readerOf(bytes: Uint8Array): ByteReader {

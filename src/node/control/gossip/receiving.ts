@@ -14,6 +14,7 @@ import type {
   NodeId,
 } from '../../../ports/transport.ts';
 import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
+import { hearRelease } from '../../peers/releases.ts';
 import type { Peer } from '../../peers/table.ts';
 import { trust, tryDistrust } from '../../peers/table.ts';
 import { followMap } from '../map/committing.ts';
@@ -25,7 +26,6 @@ import {
   rejectDirectory,
   takePart,
 } from './admissions.ts';
-import { hearRelease } from './releases.ts';
 import { hasLeft, hearRoster } from './roster.ts';
 import { sendGenesis, tellPeers } from './sending.ts';
 import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
@@ -38,8 +38,6 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
   const peer = hearMember(control, presented, item);
   if (peer === undefined || !isCurrent(control, presented, item.starts ?? [])) return;
-  // The last release without a roster tells its start all the same.
-  if (item.roster === undefined) forgetStarts(control, peer);
   // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
   const moves = item.addresses?.filter((address) => noteAddress(control.peers, address, from));
   if (moves?.length) tellPeers(control);
@@ -82,7 +80,7 @@ function hearMember(
   if (hasLeft(control) || peer === undefined) return undefined;
   // Another node may have joined under the name of a removed one.
   if (isRemoved(control.cluster.roster, sender.replicaId)) return undefined;
-  hearRelease(control, peer, item, roster?.version ?? 0);
+  hearRelease(control.peers, peer, item, roster?.version ?? 0);
   if (roster === undefined) forgetStarts(control, peer);
   return peer;
 }

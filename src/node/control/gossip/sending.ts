@@ -3,12 +3,12 @@
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { toldRelease } from '../../peers/releases.ts';
 import { connectedIds, connectedPeers, isConnected } from '../../peers/table.ts';
 import { takeSyncNews } from '../../replica/storage/writer.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import type { Control } from '../state/context.ts';
 import { announcedAddresses } from './endpoints.ts';
-import { toldRelease } from './releases.ts';
 import { knownStarts } from './starts.ts';
 
 /** Ticks between genesis messages to each peer while the cluster forms. */
@@ -31,7 +31,7 @@ export function sendGenesis(
     starts: knownStarts(control),
     roster: encodeRoster(control.cluster.roster),
     mapVersion: control.cluster.map.version,
-    ...toldRelease(control),
+    ...toldRelease(control.peers.releases),
     wantsAnswer: options?.wantsAnswer,
   });
   scheduleTurn(control.replicas);

@@ -13,11 +13,13 @@ import { storeMeta, storeMetaLazily } from '../../replica/storage/queue.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Control } from '../state/context.ts';
 
+type Metadata = ReadonlyMap<string, Uint8Array>;
+
 const formatVersion = 1;
 
 /** What the store has of the starts of other members. @throws WAL_CORRUPT */
-export function storedStarts(bytes: Uint8Array | undefined): Map<NodeId, MemberStart> {
-  const starts = bytes === undefined ? [] : decodeStarts(bytes);
+export function storedStarts(meta: Metadata): Map<NodeId, MemberStart> {
+  const starts = decodeStarts(meta.get(metaKeys.starts));
   return new Map(starts.map((start) => [start.nodeId, start]));
 }
 
@@ -41,16 +43,11 @@ const earlierKept = 8;
 /**
  * The start that begins now.
  *
- * @param stored this node's own starts
  * @param meta of the directory, as the last start has left it
  * @throws WAL_CORRUPT
  */
-export function nextStart(
-  stored: Uint8Array | undefined,
-  meta: ReadonlyMap<string, Uint8Array>,
-  start: Omit<MemberStart, 'earlier'>,
-): MemberStart {
-  const [last] = stored === undefined ? [] : decodeStarts(stored);
+export function nextStart(meta: Metadata, start: Omit<MemberStart, 'earlier'>): MemberStart {
+  const [last] = decodeStarts(meta.get(metaKeys.ownStarts));
   if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
   const { earlier, incarnation, startId } = last;
   // The first one that a peer does not know is what gives an older copy away: it must stay, so the newest one goes.
@@ -65,11 +62,7 @@ function forgetEarlier(control: Control): void {
   const { ownStart } = control;
   if (ownStart.earlier.length <= 2 * earlierKept) return;
   control.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
-  storeMeta(
-    control.replicas,
-    control.peers.releases.startKeys.own,
-    encodeStarts([control.ownStart]),
-  );
+  storeMeta(control.replicas, metaKeys.ownStarts, encodeStarts([control.ownStart]));
 }
 
 /**
@@ -139,7 +132,7 @@ function isNews(
 }
 
 /** The number of a start that no directory can have. */
-export const voidIncarnation: number = Number.MAX_SAFE_INTEGER;
+const voidIncarnation = Number.MAX_SAFE_INTEGER;
 
 /** Makes every later start with a directory that of an older copy. */
 export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): void {
@@ -159,11 +152,11 @@ export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): 
 export function forgetStarts({ peers, replicas }: Control, peer: Peer): void {
   if (peer.start === undefined || peer.start.incarnation === voidIncarnation) return;
   noteStart(peer, undefined);
-  storeMeta(replicas, peers.releases.startKeys.members, encodeStarts(peerStarts(peers)));
+  storeMeta(replicas, metaKeys.starts, encodeStarts(peerStarts(peers)));
 }
 
 function keepStart({ peers, replicas }: Control, peer: Peer, start: MemberStart): void {
-  const key = peers.releases.startKeys.members;
+  const key = metaKeys.starts;
   const isOnlyLater = peer.start?.startId === start.startId && peer.start.nonce === start.nonce;
   noteStart(peer, { ...start, earlier: [] });
   const store = isOnlyLater ? storeMetaLazily : storeMeta;
@@ -198,7 +191,8 @@ export function encodeStarts(starts: Iterable<MemberStart>): Uint8Array {
 }
 
 /** @throws WAL_CORRUPT */
-export function decodeStarts(bytes: Uint8Array): MemberStart[] {
+export function decodeStarts(bytes: Uint8Array | undefined): MemberStart[] {
+  if (bytes === undefined) return [];
   return decodeMetadata('the starts of the members', () => {
     const starts: MemberStart[] = [];
     const reader = new ByteReader(bytes);

@@ -6,7 +6,7 @@ import { memberCountMax } from '../../../base/node-limits.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
-import { features, releaseRefusal } from '../../peers/features.ts';
+import { checkUpgraded, releaseRefusal } from '../../peers/features.ts';
 import { connectedPeers, tryNoteEmptied } from '../../peers/table.ts';
 import { membershipRefused } from '../../replica/membership/changes.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -17,11 +17,10 @@ import {
   askNode,
   type JoinQuestion,
   type MemberAnswer,
-  type NewcomerAnswer,
   type Question,
 } from '../gossip/direct-requests.ts';
 import { ownEndpoint } from '../gossip/endpoints.ts';
-import { commitRoster, rosterRefusal } from '../members/roster-changes.ts';
+import { commitRoster } from '../members/roster-changes.ts';
 import { backgroundOperation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import type { JoinAttempt } from '../state/roster.ts';
@@ -64,8 +63,7 @@ function handleJoin(control: Control, nodeId: NodeId, question: JoinQuestion): s
     noteEmptied(control, nodeId, question);
     return undefined;
   }
-  const refusal = rosterRefusal(control);
-  if (refusal !== undefined) throw refusal;
+  checkUpgraded(control.peers, 'roster', { upTo: 'hold' });
   checkRoom(control, control.cluster.roster);
   const { joins } = control.rosterWork;
   const attempt = joins.get(nodeId) ?? { isRunning: false, problem: undefined };
@@ -97,7 +95,7 @@ async function admit(
       attempt.problem = `members cannot reach this node at ${endpoint} (${why}); check the option advertise (--advertise)`;
       return;
     }
-    const refusal = releaseRefusal(control.peers, nodeId, generationAtMost(echo));
+    const refusal = releaseRefusal(control.peers, nodeId, echo.about.generation);
     if (refusal !== undefined) {
       attempt.problem = refusal;
       return;
@@ -116,11 +114,6 @@ async function admit(
   } finally {
     attempt.isRunning = false;
   }
-}
-
-/** Generations 3 and 4 answer alike. Leaders tell them apart once they are connected, before they get replicas. */
-function generationAtMost({ about, keyRouting }: NewcomerAnswer): number {
-  return about?.generation ?? features[keyRouting === undefined ? 'roster' : 'sessions'].generation;
 }
 
 function checkRoom(control: Control, { members }: Roster): void {

@@ -36,9 +36,9 @@ export async function tryFound(
   );
   if (odd !== undefined)
     return `"${odd.nodeId}" expects ${odd.expectedCount} nodes and ${odd.partitionCount} partitions, this node ${expectedCount} and ${partitions}: give all nodes the same options`;
-  const stranger = willing.find((each) => (each.keyRouting ?? 'key') !== keyRouting);
+  const stranger = willing.find((each) => each.keyRouting !== keyRouting);
   if (stranger !== undefined)
-    return `"${stranger.nodeId}" routes by ${stranger.keyRouting ?? 'key'}, this node by ${keyRouting}: give all nodes the same options`;
+    return `"${stranger.nodeId}" routes by ${stranger.keyRouting}, this node by ${keyRouting}: give all nodes the same options`;
   const names = [nodeId, ...willing.map((other) => other.nodeId)].sort();
   const quorum = foundingQuorum({ expectedCount, knownCount: names.length + silentCount });
   const isOwnTurn = takeTurn(newcomer, names);

@@ -8,14 +8,14 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../../base/errors.ts';
-import { type MapCommand, partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
+import type { MapCommand } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
-import { earlierMember, holdRefusal, obstaclesOf } from '../../peers/features.ts';
+import { checkUpgraded, earlierMember } from '../../peers/features.ts';
 import { poll, retry, whenMisrouted } from '../../peers/retry.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { isFollowing } from '../../replica/lag/lagging.ts';
@@ -60,7 +60,7 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   response: record<Committed>({ version: whole, nextPartitionId: whole }),
   async answer(control, command) {
     const system = ledPartition(control.replicas, 0);
-    checkMapUpgraded(control);
+    checkUpgraded(control.peers, 'map');
     const { result } = await waited<CommitResult>(limitsOf(control.replicas, {}), (wait) => {
       const data = encode(mapCommandCodec, command);
       submitProposal(
@@ -74,28 +74,10 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   },
 };
 
-/** @throws PARTITION_REFUSED a member runs an earlier release */
-export function checkNoEarlierMember(control: Control): void {
-  const peer = earlierMember(control.peers);
-  if (peer !== undefined)
-    throw partitionRefused(0, `"${peer}" runs an earlier version: upgrade all nodes first`);
-}
-
-function checkMapUpgraded(control: Control): void {
-  if (control.cluster.map.version > 0) return;
-  checkNoEarlierMember(control);
-  const hold = holdRefusal(control.peers, 'map');
-  if (hold !== undefined) throw partitionRefused(0, hold);
-  const unknown = obstaclesOf(control.peers, 'map').map(({ nodeId }) => nodeId);
-  if (unknown.length === 0) return;
-  const reason = `${unknown.join(', ')} may run an earlier version: for the first change, start all nodes, or remove those that are gone`;
-  throw partitionBusy(0, reason);
-}
-
 /** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
 export async function refreshMap(control: Control, limits: WaitLimits): Promise<void> {
   await retry(control.peers, limits, whenMisrouted, async () => {
-    if (earlierMember(control.peers) !== undefined) return;
+    if (earlierMember(control.peers, 'map') !== undefined) return;
     const system = partitionOf(control.replicas, 0);
     const call = { request: undefined, limits: roundTripLimits({ control, limits }) };
     try {

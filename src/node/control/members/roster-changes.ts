@@ -1,12 +1,8 @@
-// Commits the next version of the roster in partition 0, from any node. Releases that have no versions of the roster would
-// stop at such an entry, so the first one is refused until every member is known to understand it.
+// Commits the next version of the roster in partition 0, from any node.
 
-import type { KommanderError } from '../../../base/errors.ts';
 import { encodeRoster, lineageMax, type Roster } from '../../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
-import { holdRefusal, obstaclesOf, peerLacks } from '../../peers/features.ts';
-import { connectedIds, isConnected } from '../../peers/table.ts';
-import { membershipRefused } from '../../replica/membership/changes.ts';
+import { checkUpgraded } from '../../peers/features.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
@@ -14,11 +10,9 @@ import type { CommitResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
-import { sendGenesis } from '../gossip/sending.ts';
 import type { Operation } from '../operation.ts';
 import { pause, roundTripLimits, transientReason } from '../operation.ts';
-import type { Control } from '../state/context.ts';
-import { earlierVersion, findMembers } from './finding.ts';
+import { findMembers } from './finding.ts';
 
 /**
  * Resolves when this node knows a roster that needs no change.
@@ -39,7 +33,7 @@ export async function commitRoster(
     next = change(control.cluster.roster)
   ) {
     const leaving = next.members.flatMap((each) => (each.phase === 'leaving' ? each.nodeId : []));
-    checkUpgraded(control, leaving);
+    checkUpgraded(control.peers, 'roster', { leaving });
     const { leader } = await findMembers(operation, system, { missing: notCommitted });
     const problem = await tryPropose(operation, leader, next);
     if (problem !== undefined) await pause(operation, system, problem);
@@ -90,32 +84,4 @@ export async function refreshRoster(operation: Operation): Promise<void> {
   const { rosterVersion } = await findMembers(operation, system);
   while (operation.control.cluster.roster.version < rosterVersion)
     await pause(operation, system, 'this node does not have the newest list of members');
-}
-
-/**
- * @param leaving nodes that do not count while they are down: one that never comes back could not be removed otherwise
- * @throws MEMBERSHIP_REFUSED a member runs an earlier release, or may do so
- */
-export function checkUpgraded(control: Control, leaving: readonly NodeId[] = []): void {
-  if (control.cluster.roster.version > 0) return;
-  const refusal = rosterRefusal(control);
-  if (refusal !== undefined) throw refusal;
-  const unknown = obstaclesOf(control.peers, 'roster')
-    .map(({ nodeId }) => nodeId)
-    .filter((peer) => isConnected(control.peers, peer) || !leaving.includes(peer));
-  if (unknown.length === 0) return;
-  for (const peer of unknown) sendGenesis(control, peer, { wantsAnswer: true });
-  throw membershipRefused(
-    partitionOf(control.replicas, 0),
-    `${unknown.join(', ')} may run an earlier version: start every node with this version once, or remove those that are gone`,
-  );
-}
-
-/** The refusal for a cluster in which a connected member runs an earlier release, or one keeps the way back to it. */
-export function rosterRefusal(control: Control): KommanderError | undefined {
-  const system = partitionOf(control.replicas, 0);
-  const peer = connectedIds(control.peers).find((each) => peerLacks(control.peers, each, 'roster'));
-  if (peer !== undefined) return earlierVersion(system, peer);
-  const hold = holdRefusal(control.peers, 'roster');
-  return hold === undefined ? undefined : membershipRefused(system, hold);
 }

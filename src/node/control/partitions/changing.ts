@@ -12,6 +12,7 @@ import {
 } from '../../../cluster/map-commands.ts';
 import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { checkUpgraded } from '../../peers/features.ts';
 import { nodesOf } from '../../peers/members.ts';
 import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -24,7 +25,7 @@ import type {
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, limitsOf } from '../../shared/call-options.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
-import { awaitFinished, checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
+import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import { findMembers } from '../members/finding.ts';
 import { planPartitions } from '../members/partition-steps.ts';
 import type { Operation } from '../operation.ts';
@@ -99,7 +100,7 @@ async function change(
     isChanging: false,
   };
   await refreshMap(control, asking.limits);
-  checkNoEarlierMember(control);
+  checkUpgraded(control.peers, 'map', { upTo: 'earlierRelease' });
   const command = await commandOf(asking);
   const planned = plannedChange(
     nextMap(control.cluster.map, command, control.cluster.roster),

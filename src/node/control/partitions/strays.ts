@@ -50,7 +50,7 @@ function isStray(control: Control, partition: Partition): boolean {
   if (isLed(control, partition) || (id !== 0 && !control.cluster.map.entries.has(id))) return false;
   if (ranging.applied.isEmptied || partition.stopped !== undefined) return false;
   if (mayEmpty(control, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
-  return hasReplica(partition) && earlierMember(control.peers) === undefined;
+  return hasReplica(partition) && earlierMember(control.peers, 'map') === undefined;
 }
 
 function mayEmpty({ cluster: { map } }: Control, { id, machine }: Partition): boolean {

@@ -78,7 +78,7 @@ export function isServedHere(replicas: Replicas, partition: Partition): boolean 
   const isComing =
     isEverywhere(replicas.cluster.map, partition.id) &&
     awaitedParent(replicas, partition) !== undefined;
-  return isComing || earlierMember(replicas.peers) !== undefined;
+  return isComing || earlierMember(replicas.peers, 'map') !== undefined;
 }
 
 /** Whether a query should go to this node's replica. */

@@ -1,6 +1,7 @@
 // The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
 // ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
 
+import { checkUpgraded } from '../../peers/features.ts';
 import {
   bytesOfCommands,
   type Expiry,
@@ -22,7 +23,6 @@ import {
 } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { isOverdue } from './deadlines.ts';
-import { checkSessionsAvailable } from './first-use.ts';
 import { tooManySessions, tooManyTickets } from './ledger-errors.ts';
 
 /** Open tickets of a partition, and the bytes of their commands. */
@@ -69,7 +69,7 @@ export function judge(
   partition: Partition,
   request: LedgerRequest | Expiry,
 ): LedgerEntry {
-  if (!isInUse(partition.ledger)) checkSessionsAvailable(replicas);
+  if (!isInUse(partition.ledger)) checkUpgraded(replicas.peers, 'sessions');
   const ledger = ledgerOf(partition);
   if (request.kind === 'expire') return request;
   if (request.kind === 'decide') return judgeDecision(replicas, ledger, request);

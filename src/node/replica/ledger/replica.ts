@@ -6,6 +6,7 @@ import { nextTurn } from '../../../base/sleep.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
+import { noteLedgerUsed } from '../../peers/releases.ts';
 import type { LedgerEntry } from '../../shared/formats/ledger-entries.ts';
 import { payloadTimestamp } from '../../shared/formats/payload.ts';
 import { packResult } from '../../shared/formats/results.ts';
@@ -44,7 +45,7 @@ export function applyToLedger(
   endClaim(ledger, content);
   const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
   if (opened !== undefined) sightingOf(replicas, opened);
-  replicas.peers.releases.hasLedger = true;
+  noteLedgerUsed(replicas.peers);
   replicas.ledgerWork.expiring.add(partition.id);
   const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';
   return {
@@ -80,7 +81,7 @@ export async function restoreLedger(
   partition.ledger?.decided.clear();
   partition.ledger = await storedLedger(replicas, partition, descriptor);
   if (partition.ledger === undefined) return;
-  replicas.peers.releases.hasLedger = true;
+  noteLedgerUsed(replicas.peers);
   replicas.ledgerWork.expiring.add(partition.id);
 }
 

@@ -125,7 +125,7 @@ function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
   const attempt = async (): Promise<CaughtUp> => {
     const mayBorrow =
-      services.cluster.map.version > 0 || earlierMember(services.peers) === undefined;
+      services.cluster.map.version > 0 || earlierMember(services.peers, 'map') === undefined;
     if (mayBorrow && !hasReplica(partitionOf(services.replicas, range.partitionId)))
       return catchUpThere(work, range);
     return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };

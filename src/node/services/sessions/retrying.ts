@@ -5,12 +5,11 @@ import { must } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { peerHas } from '../../peers/features.ts';
+import { checkUpgraded, mayBecomeAvailable, peerHas } from '../../peers/features.ts';
 import type { RetryPolicy } from '../../peers/retry.ts';
 import { retry } from '../../peers/retry.ts';
 import { askHere, askThere } from '../../replica/calls/ledger-calls.ts';
 import { isWrittenHere, mayWriteThere } from '../../replica/calls/remote.ts';
-import { checkSessionsAvailable, maySessionsCome } from '../../replica/ledger/first-use.ts';
 import type { Attempt } from '../../replica/ledger/submitting.ts';
 import { partitionMoved, unledWrite } from '../../replica/proposals/errors.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
@@ -115,7 +114,7 @@ export class Submission implements RetryPolicy {
     if (overloads.has(code) && !isHandingOver && !wasUncertain) return false;
     if (code === 'PARTITION_MOVED') return to.hash !== undefined;
     if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
-    if (code === 'UPGRADE_NEEDED') return maySessionsCome(this.#services.replicas);
+    if (code === 'UPGRADE_NEEDED') return mayBecomeAvailable(this.#services.peers, 'sessions');
     return retryable;
   }
 
@@ -140,7 +139,7 @@ function readyPartition(services: Services, { partitionId, hash }: Destination):
 /** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
 function checkUnderstood(services: Services, { ledger, leadership: { found } }: Partition): void {
   if (!isInUse(ledger) && (found === undefined || !peerHas(services.peers, found, 'sessions')))
-    checkSessionsAvailable(services.replicas);
+    checkUpgraded(services.peers, 'sessions');
 }
 
 /** What the caller gets for a receipt. @throws RESULT_UNAVAILABLE */

@@ -18,6 +18,7 @@ import {
   releaseOf,
   usedFeatures,
 } from '../../peers/features.ts';
+import { noteLedgerUsed } from '../../peers/releases.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type {
@@ -56,7 +57,7 @@ export async function upgradeStatus(
   const groups = groupsOf(partitionIdsOf(services.cluster.map), asked);
   await askUnreported(services, groups, limits);
   checkOpen(services.replicas);
-  services.peers.releases.hasLedger ||= asked.some(({ report }) => report?.hasLedger);
+  if (asked.some(({ report }) => report?.hasLedger)) noteLedgerUsed(services.peers);
   const members = new Map(asked.map((each) => [each.replicaId, each]));
   return {
     nodes: asked.map((each) => ({
