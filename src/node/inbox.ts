@@ -1,5 +1,5 @@
 // Dispatches what arrives from peers to the partitions. An invalid item does not affect the others in its frame.
-// Before the cluster is formed, and from peers with an unknown data directory, only genesis messages are accepted.
+// Before the cluster is formed, and from peers with an unknown data directory, only gossip is accepted.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -8,7 +8,8 @@ import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
 import type { PeerMessage } from '../raft/types.ts';
 import { lookUp } from './control/gossip/lookups.ts';
 import { handleGenesis, rejectForgetful } from './control/gossip/receiving.ts';
-import { isUnheard, sendGenesis } from './control/gossip/sending.ts';
+import { isUnheard, sendGossip } from './control/gossip/sending.ts';
+import { followMap } from './control/map/committing.ts';
 import { noteFrameTime } from './control/time/frames.ts';
 import type { Host } from './host.ts';
 import { handleCall } from './peers/answering.ts';
@@ -71,6 +72,7 @@ function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unkno
 function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
   if (item.kind === 'genesis') {
     handleGenesis(host.control, from, item);
+    followMap(host.control);
     return;
   }
   // Knowing the cluster id is not enough: only members are accepted.
@@ -199,7 +201,7 @@ export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): v
   if (isReachable) {
     if (!tryNoteConnected(host.peers, peer)) return;
     host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
-    sendGenesis(host.control, peer);
+    sendGossip(host.control, peer);
     return;
   }
   if (!isConnected(host.peers, peer)) return;

@@ -20,9 +20,9 @@ import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
 import {
   type Answer,
-  decodeQuestion,
+  type DirectRequest,
+  decodeRequest,
   encodeAnswer,
-  type Question,
 } from './control/gossip/direct-requests.ts';
 import { connectMembers, noteDiscovered } from './control/gossip/endpoints.ts';
 import { answerAsMember } from './control/joining/admitting.ts';
@@ -116,10 +116,10 @@ export async function attachHost(
   });
   presence.host = host;
   presence.calls = calls;
-  host.control.endpoint = newcomer?.endpoint ?? (await listen(presence));
-  connectMembers(host.control, endpoints);
+  const endpoint = newcomer?.endpoint ?? (await listen(presence));
+  connectMembers(host.control, endpoint, endpoints);
   if (newcomer !== undefined) noteDiscovered(host.control, presence.discovered);
-  else await discover(presence, advertise ?? members?.get(nodeId) ?? host.control.endpoint);
+  else await discover(presence, advertise ?? members?.get(nodeId) ?? endpoint);
 }
 
 async function listen(presence: Presence): Promise<Endpoint> {
@@ -133,24 +133,24 @@ async function listen(presence: Presence): Promise<Endpoint> {
     receive: (from, _lane, frame) => presence.host && receiveFrame(presence.host, from, frame),
     reachable: (peer, isUp) => presence.host && noteReachable(presence.host, peer, isUp),
     refused: (peer, error) => presence.host && noteRefused(presence.host, peer, error),
-    answer: async (from, bytes) => encodeAnswer(await answer(presence, from, questionIn(bytes))),
+    answer: async (from, bytes) => encodeAnswer(await answer(presence, from, requestIn(bytes))),
   });
   return settings.advertise ?? endpoint;
 }
 
-async function answer(presence: Presence, from: NodeId, question: Question): Promise<Answer> {
+async function answer(presence: Presence, from: NodeId, request: DirectRequest): Promise<Answer> {
   const { host, newcomer, settings } = presence;
-  if (host !== undefined) return answerAsMember(host.control, from, question);
-  if (newcomer !== undefined) return answerAsNewcomer(newcomer, question);
+  if (host !== undefined) return answerAsMember(host.control, from, request);
+  if (newcomer !== undefined) return answerAsNewcomer(newcomer, request);
   throw new KommanderError(`"${settings.nodeId}" is still starting`, {
     code: 'TRANSPORT_FAILED',
     details: { endpoint: settings.listen },
   });
 }
 
-function questionIn(bytes: Uint8Array): Question {
+function requestIn(bytes: Uint8Array): DirectRequest {
   try {
-    return decodeQuestion(bytes);
+    return decodeRequest(bytes);
   } catch (cause) {
     if (!(cause instanceof MalformedBytesError)) throw cause;
     const message = `the question is not valid: ${cause.message}`;

@@ -36,13 +36,13 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
         ? 'removed'
         : host.node.state,
     failure: host.node.failure?.message,
-    endpoint: host.control.endpoint,
+    endpoint: host.control.gossip.endpoint,
     rosterVersion: host.cluster.roster.version,
     roster: host.cluster.roster.members.map((member) => ({
       ...shownMember(member),
       endpoint:
         member.nodeId === nodeId
-          ? host.control.endpoint
+          ? host.control.gossip.endpoint
           : (host.peers.table.get(member.nodeId)?.endpoint ?? member.endpoint),
       reachable: member.nodeId === nodeId || isConnected(host.peers, member.nodeId),
       replicaId: host.peers.replicaIds.get(member.nodeId) ?? member.replicaId,

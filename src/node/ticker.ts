@@ -2,8 +2,8 @@
 
 import type { Timer } from '../ports/clock.ts';
 import { tickBalance } from './control/balance/balancer.ts';
-import { repeatGenesis, tellSynced } from './control/gossip/sending.ts';
-import { tickRoster } from './control/gossip/upkeep.ts';
+import { tickGossip } from './control/gossip/upkeep.ts';
+import { tickOwnEntry } from './control/joining/own-entry.ts';
 import { tickMap } from './control/partitions/upkeep.ts';
 import { tickTime } from './control/time/agreement.ts';
 import type { Host } from './host.ts';
@@ -62,8 +62,8 @@ function tickAll(host: Host, latenessMs: number): void {
   renewSamplers(host);
   followProviders(host.services);
   tickTime(host.control);
-  repeatGenesis(host.control);
-  tickRoster(host.control);
+  tickGossip(host.control);
+  tickOwnEntry(host.control);
   tickMap(host.control);
   checkVoters(host.replicas);
   tickBalance(host.control, latenessMs);
@@ -73,7 +73,6 @@ function tickAll(host: Host, latenessMs: number): void {
   retryWrite(host.replicas);
   if (host.node.state === 'running' || host.node.state === 'closing') {
     tickCores(host.replicas);
-    if (host.node.tickCount % host.settings.electionTicks === 0) tellSynced(host.control);
     tickUpkeep(host.replicas, latenessMs);
   }
   sweepPartitions(host.replicas);

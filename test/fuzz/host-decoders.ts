@@ -18,9 +18,9 @@ import {
 } from '../../src/cluster/system-state.ts';
 import {
   decodeAnswer,
-  decodeQuestion,
+  decodeRequest,
   encodeAnswer,
-  encodeQuestion,
+  encodeRequest,
 } from '../../src/node/control/gossip/direct-requests.ts';
 import { decodeStarts, encodeStarts } from '../../src/node/control/gossip/starts.ts';
 import {
@@ -221,23 +221,23 @@ export const hostDecoders: readonly Decoder[] = [
     bytesPerByte: 120,
   }),
   decoderOf({
-    name: 'join-question',
-    covers: ['node/control/gossip/direct-requests.ts#decodeQuestion'],
+    name: 'join-request',
+    covers: ['node/control/gossip/direct-requests.ts#decodeRequest'],
     form: 'bytes',
     samples: [
-      encodeQuestion({ kind: 'lookup', endpoint: 'd:1' }),
-      encodeQuestion({
+      encodeRequest({ kind: 'lookup', endpoint: 'd:1' }),
+      encodeRequest({
         kind: 'join',
         clusterId: 'f00d',
         nonce: '4d',
         endpoint: 'd:1',
         role: 'learner',
       }),
-      encodeQuestion({ kind: 'prepare', ballot: 1 }),
-      encodeQuestion({ kind: 'accept', ...accepted }),
+      encodeRequest({ kind: 'prepare', ballot: 1 }),
+      encodeRequest({ kind: 'accept', ...accepted }),
     ],
-    decode: decodeQuestion,
-    encode: encodeQuestion,
+    decode: decodeRequest,
+    encode: encodeRequest,
     throws: ['MalformedBytesError'],
     bytesPerByte: 120,
   }),
@@ -250,6 +250,7 @@ export const hostDecoders: readonly Decoder[] = [
     form: 'bytes',
     samples: [
       encodeAnswer({
+        about: { release: '0.1.0', generation: 5, wallMs: 1 },
         kind: 'member',
         endpoints,
         genesis: newGenesis(system, 'a', '1f'),
@@ -257,6 +258,7 @@ export const hostDecoders: readonly Decoder[] = [
         problem: 'no leader',
       }),
       encodeAnswer({
+        about: { release: '0.1.0', generation: 5, wallMs: 1 },
         kind: 'newcomer',
         keyRouting: 'prefix',
         endpoints,

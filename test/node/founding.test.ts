@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { decodeQuestion } from '../../src/node/control/gossip/direct-requests.ts';
+import { decodeRequest } from '../../src/node/control/gossip/direct-requests.ts';
 import type { Transport } from '../../src/ports/transport.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { membersOf, through } from '../support/changing-cluster.ts';
@@ -75,10 +75,10 @@ test('a node that has accepted a record forms no other cluster, also after a cra
   const inner = cluster.network.transport();
   const transport: Transport = {
     ...inner,
-    async ask(endpoint, question) {
+    async ask(endpoint, request) {
       // Only a and b learn that their record is chosen.
-      if (decodeQuestion(question).kind === 'chosen') cluster.isolate(['c'], 'cut');
-      return must(await inner.ask?.(endpoint, question), 'the transport asks');
+      if (decodeRequest(request).kind === 'chosen') cluster.isolate(['c'], 'cut');
+      return must(await inner.ask?.(endpoint, request), 'the transport asks');
     },
   };
   const first = await cluster.open('a', {
@@ -134,9 +134,9 @@ async function proposeAndCrash(
   const inner = cluster.network.transport();
   const transport: Transport = {
     ...inner,
-    async ask(endpoint, question) {
-      if (decodeQuestion(question).kind === 'chosen') cluster.isolate([crashed], 'cut');
-      return must(await inner.ask?.(endpoint, question), 'the transport asks');
+    async ask(endpoint, request) {
+      if (decodeRequest(request).kind === 'chosen') cluster.isolate([crashed], 'cut');
+      return must(await inner.ask?.(endpoint, request), 'the transport asks');
     },
   };
   await cluster.open('a', { bootstrapExpect: 3, transport, ...through(cluster, seeds) });
@@ -201,9 +201,9 @@ test('a member that misses no peer asks only addresses without a member, rarely 
   const asked: string[] = [];
   const transport: Transport = {
     ...inner,
-    async ask(endpoint, question) {
+    async ask(endpoint, request) {
       asked.push(endpoint);
-      return must(await inner.ask?.(endpoint, question), 'the transport asks');
+      return must(await inner.ask?.(endpoint, request), 'the transport asks');
     },
   };
   await cluster.restart('b', { transport, ...through(cluster, 'abcd') });

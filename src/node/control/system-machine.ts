@@ -1,5 +1,5 @@
-// Applies the library's own entries, except for checkpoints. The genesis entry makes the members and the partition
-// map replicated state of partition 0.
+// The state machine of partition 0: applies the entries that change the roster and the partition map. The first leader of
+// partition 0 proposes the genesis record, which makes both tables replicated state.
 
 import { decode } from '../../base/codec.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -22,28 +22,29 @@ import type { Partition } from '../replica/state/partition.ts';
 import { markDirty } from '../replica/turns.ts';
 import { decodePayload, OutgoingPayload, typeBytes } from '../shared/formats/payload.ts';
 import { systemTypes } from '../shared/formats/system-types.ts';
-import { noteAdmission } from './gossip/admissions.ts';
-import { adoptRoster } from './gossip/roster.ts';
+import { adoptReadmissions, adoptRoster } from './gossip/roster.ts';
 import { adoptMap } from './map/adoption.ts';
 import type { Control } from './state/context.ts';
 
-/** Applies a library entry that does not concern the application's state machine. @returns its result for the proposer */
+/** Applies an entry of the library that changes the roster or the map. @returns its result for the proposer */
 export function applySystemEntry(
   control: Control,
   partition: Partition,
   entry: Entry,
   type: string,
 ): unknown {
-  const { system } = control;
+  const { state: system, isApplied } = control.system;
   const { data } = decodePayload(entry);
-  if (type === systemTypes.genesis && partition.id === 0 && !control.isSystemKnown)
-    return setSystem(control, decodeSystemState(data));
-  if (type === systemTypes.readmission && partition.id === 0)
-    return setSystem(control, readmitted(system, decodeReadmission(data)));
-  if (type === systemTypes.roster && partition.id === 0)
-    return setSystem(control, { ...system, ...committedRoster(system, decodeRoster(data)) });
-  if (type === systemTypes.map && partition.id === 0)
-    return applyMapCommand(control, partition, decode(mapCommandCodec, data));
+  if (partition.id === 0) {
+    if (type === systemTypes.genesis && !isApplied)
+      return setSystem(control, decodeSystemState(data));
+    if (type === systemTypes.readmission)
+      return setSystem(control, readmitted(system, decodeReadmission(data)));
+    if (type === systemTypes.roster)
+      return setSystem(control, { ...system, ...committedRoster(system, decodeRoster(data)) });
+    if (type === systemTypes.map)
+      return applyMapCommand(control, partition, decode(mapCommandCodec, data));
+  }
   // A newer release may write types that this one does not know. Ignoring them would let the replicas diverge.
   if (type !== systemTypes.genesis) {
     throw new Error(
@@ -64,34 +65,29 @@ function applyMapCommand(
 ): PartitionMap | KommanderError {
   let map: PartitionMap;
   try {
-    map = nextMap(control.system.map, command, control.system);
+    map = nextMap(control.system.state.map, command, control.system.state);
   } catch (error) {
     if (isKommanderError(error)) return error;
     throw error;
   }
-  setSystem(control, { ...control.system, map });
+  setSystem(control, { ...control.system.state, map });
   if (map.version % mapVersionsPerCheckpoint === 0 && control.settings.checkpointEntries > 0)
     control.replicas.checkpoints.due.add(system);
   return map;
 }
 
 function setSystem(control: Control, system: SystemState): void {
-  control.system = system;
+  control.system.state = system;
   // An entry before the genesis entry changes the genesis record, which every node has. The genesis entry must not undo that.
-  control.isSystemKnown = true;
+  control.system.isApplied = true;
   adoptRoster(control, system);
   adoptMap(control, system.map);
-  if (control.cluster.roster.version > 0) return;
-  // Readmissions do not change version 0.
-  control.cluster.roster = system;
-  for (const { nodeId, nonce, replicaId } of control.system.members) {
-    if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
-  }
+  adoptReadmissions(control, system);
 }
 
 /** On the first leader of partition 0, proposes the members and the partition map. */
 export function proposeGenesis(control: Control, partition: Partition): void {
-  if (partition.id !== 0 || control.isSystemKnown || partition.raft.role !== Role.leader) return;
+  if (partition.id !== 0 || control.system.isApplied || partition.raft.role !== Role.leader) return;
   const data = encodeSystemState(control.cluster.genesis.record);
   const payload = new OutgoingPayload(typeBytes(systemTypes.genesis), data);
   payload.timestamp = control.time.hybrid.now();
@@ -107,7 +103,7 @@ export function proposeGenesis(control: Control, partition: Partition): void {
 export function systemMachine(control: Control): StateMachine {
   return {
     apply: () => undefined,
-    snapshot: () => encodeSystemState(control.system),
+    snapshot: () => encodeSystemState(control.system.state),
     async restore(data) {
       setSystem(control, decodeSystemState(await data.bytes()));
     },

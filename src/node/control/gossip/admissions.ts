@@ -15,7 +15,7 @@ import { tellPeers } from './sending.ts';
 
 /**
  * Records that a member was admitted with a directory and a replica id, by the genesis, by a readmission applied
- * here, or according to a peer. Older admissions than the known one are ignored.
+ * here, or according to a peer. An admission that is older than the known one is ignored.
  */
 export function noteAdmission(control: Control, acceptance: GenesisAcceptance): void {
   const { genesis } = control.cluster;
@@ -45,7 +45,7 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
 }
 
 /**
- * Whether a member has a directory with which it was not admitted, or not last. What it says about others does not count: a
+ * Whether a member has another directory than that of its last admission. What such a member says about others does not count: a
  * lone first member that is started on an empty disk forms a cluster with the same id and another history.
  */
 export function isOtherDirectory(
@@ -74,7 +74,7 @@ export function takePart(control: Control): void {
   const clusterId = clusterIdOf(control.cluster.genesis);
   const replicaId = ownReplicaId(control.peers);
   control.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
-  // This is written in the same batch as the replica's first promises, or earlier.
+  // The members are written in the same batch as the replica's first promises, or earlier.
   storeMembers(control);
   // The last acceptance may arrive while the node closes.
   if (control.node.state !== 'closing') enterState(control.node, 'running');
@@ -95,6 +95,7 @@ export function rejectDirectory(control: Control, peer: NodeId | undefined): voi
   else control.refuseNode(wiped(nodeId, peer));
 }
 
+/** What an operator runs to readmit a node. */
 export function readmitCommand(nodeId: NodeId): string {
   return `kommander members readmit ${nodeId}`;
 }

@@ -1,5 +1,5 @@
-// What nodes ask each other outside of a cluster's connections (`Transport.ask`), and its encoding. Every answer is the
-// whole state of the node that gives it, and every question may be repeated.
+// The direct requests: what nodes ask each other outside of a cluster's connections (`Transport.ask`), and their encoding. Every answer is the
+// whole state of the node that gives it, and every request may be repeated.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { record, text as textCodec, whole } from '../../../base/codec.ts';
@@ -19,7 +19,7 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
 import { encodeGenesis, type Genesis, readGenesis } from '../../shared/formats/genesis-record.ts';
 
-export interface JoinQuestion {
+export interface JoinRequest {
   readonly kind: 'join';
   readonly clusterId: string;
   /** The nonce of the caller's data directory. */
@@ -28,10 +28,10 @@ export interface JoinQuestion {
   readonly role: MemberRole;
 }
 
-export type Question =
+export type DirectRequest =
   /** Asks only for the answer. The caller adds its endpoint, so that a node without a cluster can ask back. */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
-  | JoinQuestion
+  | JoinRequest
   /** The steps by which new nodes agree on a genesis record (`cluster/acceptor.ts`). */
   | { readonly kind: 'prepare'; readonly ballot: number }
   | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
@@ -91,11 +91,11 @@ export type Heard<Kind extends Answer = Answer> = Kind & {
 export async function askNode(
   transport: Pick<Transport, 'ask'>,
   endpoint: Endpoint,
-  question: Question,
+  request: DirectRequest,
 ): Promise<Heard | KommanderError> {
   try {
     if (transport.ask === undefined) throw new Error('the transport has no ask()');
-    const { nodeId, bytes } = await transport.ask(endpoint, encodeQuestion(question));
+    const { nodeId, bytes } = await transport.ask(endpoint, encodeRequest(request));
     return { ...decodeAnswer(bytes), nodeId, askedAt: endpoint };
   } catch (cause) {
     if (isKommanderError(cause)) return cause;
@@ -109,30 +109,30 @@ export async function askNode(
 
 const formatVersion = 1;
 /** A kind is encoded as its position here. */
-const questionKinds = ['lookup', 'join', 'prepare', 'accept', 'chosen'] as const;
+const requestKinds = ['lookup', 'join', 'prepare', 'accept', 'chosen'] as const;
 const answerKinds = ['member', 'newcomer'] as const;
 /** The longest nonce or endpoint in a request. Both may get into the roster. */
 const textCharsMax = 300;
 
-export function encodeQuestion(question: Question): Uint8Array {
+export function encodeRequest(request: DirectRequest): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
-  writer.uint8(questionKinds.indexOf(question.kind));
-  if (question.kind === 'lookup') writer.text(question.endpoint ?? '');
-  else if (question.kind === 'join') {
-    for (const text of [question.clusterId, question.nonce, question.endpoint]) writer.text(text);
-    writer.uint8(memberRoles.indexOf(question.role));
+  writer.uint8(requestKinds.indexOf(request.kind));
+  if (request.kind === 'lookup') writer.text(request.endpoint ?? '');
+  else if (request.kind === 'join') {
+    for (const text of [request.clusterId, request.nonce, request.endpoint]) writer.text(text);
+    writer.uint8(memberRoles.indexOf(request.role));
   } else {
-    writer.varint(question.ballot);
-    if (question.kind !== 'prepare') writer.block(encodeSystemState(question.record));
+    writer.varint(request.ballot);
+    if (request.kind !== 'prepare') writer.block(encodeSystemState(request.record));
   }
   return writer.finish();
 }
 
 /** Bytes after the known fields are ignored, so that later releases can add some. @throws MalformedBytesError */
-export function decodeQuestion(bytes: Uint8Array): Question {
+export function decodeRequest(bytes: Uint8Array): DirectRequest {
   const reader = readerOf(bytes);
-  const kind = reader.choice(questionKinds);
+  const kind = reader.choice(requestKinds);
   const text = (charsMin = 1): string => {
     const value = reader.text();
     if (value.length >= charsMin && value.length <= textCharsMax) return value;
@@ -175,7 +175,7 @@ export function encodeAnswer(answer: Answer): Uint8Array {
   return writer.finish();
 }
 
-/** As `decodeQuestion`. @throws MalformedBytesError, WAL_VERSION */
+/** As `decodeRequest`. @throws MalformedBytesError, WAL_VERSION */
 export function decodeAnswer(bytes: Uint8Array): Answer {
   const reader = readerOf(bytes);
   const kind = reader.choice(answerKinds);

@@ -1,24 +1,27 @@
-// Keeps track of the peers' endpoints. They come from the roster, from the options, from discovery, and from the peers
-// themselves, at every connection; the latest one counts. Which nodes are peers is decided elsewhere, by the roster.
+// Where this node is reached, and the endpoints of peers that come from the options, the roster and discovery. What the peers
+// announce themselves is in `peers/addresses.ts`. The roster alone decides which nodes are peers.
 
 import { isWildcardEndpoint } from '../../../base/endpoint.ts';
-import { memberNamed } from '../../../cluster/roster.ts';
+import { memberNamed, type Roster, withEndpoint } from '../../../cluster/roster.ts';
 import type { DiscoveredNode } from '../../../ports/discovery.ts';
 import type { Endpoint, MemberAddress, NodeId } from '../../../ports/transport.ts';
 import { connectPeer, noteEndpoint } from '../../peers/addresses.ts';
 import type { Control } from '../state/context.ts';
 
 /**
- * Connects to the members with a configured endpoint.
+ * Connects to the members whose endpoints are known, once the transport is open.
  *
+ * @param own where this node is reached
  * @param given endpoints from this node's options; they override those in the roster, since members may have
  * moved
  * @throws INVALID_OPTION an endpoint is malformed
  */
 export function connectMembers(
   control: Control,
+  own: Endpoint,
   given: ReadonlyMap<NodeId, Endpoint | undefined>,
 ): void {
+  control.gossip.endpoint = own;
   for (const { nodeId, endpoint: committed, movedAt } of control.cluster.roster.members) {
     const listed = given.get(nodeId);
     const endpoint =
@@ -29,7 +32,7 @@ export function connectMembers(
   }
 }
 
-/** Whether this is the member's first endpoint, and it has committed another one. Lists in the options rarely follow. */
+/** Whether this is the member's first endpoint, and the member has committed another one since. Lists in the options are rarely updated. */
 function isOutdated(
   { cluster: { genesis, roster } }: Control,
   nodeId: NodeId,
@@ -54,8 +57,10 @@ export function connectMissing(control: Control): void {
  */
 export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[]): void {
   if (control.node.state === 'closed' || control.node.state === 'failed') return;
-  const before = new Map(control.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]));
-  control.discovered = [...nodes];
+  const before = new Map(
+    control.gossip.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]),
+  );
+  control.gossip.discovered = [...nodes];
   for (const { nodeId, endpoint } of nodes) {
     if (nodeId === undefined || !control.peers.table.has(nodeId)) continue;
     const isChanged = before.get(nodeId) !== endpoint && !isOutdated(control, nodeId, endpoint);
@@ -66,14 +71,15 @@ export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[
 /** Where peers reach this node; undefined if only their discovery can tell. */
 export function ownEndpoint(control: Control): Endpoint | undefined {
   const { advertise, join } = control.settings;
-  const endpoint = advertise ?? (join === undefined ? listedEndpoint(control) : control.endpoint);
+  const endpoint =
+    advertise ?? (join === undefined ? listedEndpoint(control) : control.gossip.endpoint);
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
 }
 
-/** Of the list of members and discovery, one may still have the endpoint that the cluster was formed with. */
+/** This node's endpoint in the list of members or in discovery. One of the two may still have the endpoint that the cluster was formed with. */
 function listedEndpoint({
   settings,
-  discovered,
+  gossip: { discovered },
   cluster: { genesis },
 }: Control): Endpoint | undefined {
   const listed = settings.members?.get(settings.nodeId);
@@ -86,8 +92,19 @@ function listedEndpoint({
 export function announcedAddresses(control: Control): MemberAddress[] {
   const { startedAt } = control.node;
   const { nodeId } = control.settings;
-  // Its listed endpoint too: peers may have heard of another one at an earlier start.
+  // A listed endpoint is announced too: peers may have heard of another one at an earlier start.
   const endpoint = ownEndpoint(control);
   const heard = [...control.peers.table.values()].flatMap(({ address }) => address ?? []);
   return endpoint === undefined ? heard : [...heard, { nodeId, endpoint, startedAt }];
+}
+
+/** The next roster, if this node is not where the present one says. */
+export function afterMove(control: Control, roster: Roster): Roster | undefined {
+  const { nodeId } = control.settings;
+  const endpoint = ownEndpoint(control);
+  // A cluster gets no new format merely because it was upgraded.
+  const isLeftOpen = memberNamed(roster, nodeId)?.endpoint === undefined;
+  const isAsBefore = isLeftOpen || endpoint === control.peers.releases.inheritedEndpoint;
+  if (endpoint === undefined || (roster.version === 0 && isAsBefore)) return undefined;
+  return withEndpoint(roster, { nodeId, endpoint, movedAt: control.node.startedAt });
 }

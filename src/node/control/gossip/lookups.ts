@@ -1,6 +1,6 @@
 // Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call a removed node, nor one
-// whose address they do not know. So this is how a node that was down learns that it was removed, or where the others
-// are now, also from a discovery that finds only addresses. It is also how a new node that knows no member hears of one.
+// whose address they do not know. A node that was down learns by these lookups that it was removed, or where the others are
+// now, also from a discovery that finds only addresses. A new node that knows no member hears of one when it is asked.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
@@ -9,8 +9,11 @@ import { Role } from '../../../raft/types.ts';
 import { noteEndpoint } from '../../peers/addresses.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { hearsLeader, partitionOf } from '../../replica/replicas.ts';
-import { clusterIdOf, hasReplaced } from '../../shared/formats/genesis-record.ts';
-import { isFoundedTogether } from '../joining/search.ts';
+import {
+  clusterIdOf,
+  hasReplaced,
+  isFoundedTogether,
+} from '../../shared/formats/genesis-record.ts';
 import type { Control } from '../state/context.ts';
 import { askNode, type Heard, type MemberAnswer } from './direct-requests.ts';
 import { ownEndpoint } from './endpoints.ts';
@@ -18,18 +21,19 @@ import { hearRoster } from './roster.ts';
 
 /** Endpoints that are asked at a time. The next call continues with the others. */
 const lookupsMax = 3;
-/** Election timeouts between the lookups of a node that misses nothing. Even: `lookAround` is called every two. */
+/** Election timeouts between the lookups of a node that misses nothing. It must be even, for `lookAround` to see it. */
 const idleElections = 20;
 
+/** Asks a few endpoints, if this node misses a leader or a member. Called every two election timeouts. */
 export function lookAround(control: Control): void {
   const endpoints = worthAsking(control);
   for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
-    const endpoint = endpoints[control.rosterWork.lookupCount++ % endpoints.length];
+    const endpoint = endpoints[control.gossip.lookupCount++ % endpoints.length];
     if (endpoint !== undefined) lookUp(control, endpoint, (answer) => followHints(control, answer));
   }
 }
 
-/** Any node may know where missing members are now, also one that waits to join. They are asked there themselves. */
+/** Asks missing members at the endpoints that another node has named. Any node may know them, also one that waits to join. */
 function followHints(control: Control, { endpoints }: Heard): void {
   const hints = [...endpoints].filter(([nodeId, endpoint]) => {
     const peer = control.peers.table.get(nodeId);
@@ -46,7 +50,7 @@ function worthAsking(control: Control): Endpoint[] {
   const isDue = control.node.tickCount % (idleElections * control.settings.electionTicks) === 0;
   // The node through which the first members met may still wait, and know none of them.
   if (isIdle && !(isDue && isFoundedTogether(control.cluster.genesis))) return [];
-  const listed = [...control.discovered, ...control.cluster.roster.members].flatMap(
+  const listed = [...control.gossip.discovered, ...control.cluster.roster.members].flatMap(
     (one) => one.endpoint ?? [],
   );
   const endpoints = new Set([...listed, ...(control.settings.join ?? [])]);
@@ -67,7 +71,7 @@ export function checkJoinOption(control: Control): void {
       if (!isFormed(other) || other.genesis.recordHash === control.cluster.genesis.recordHash)
         return;
       const error = otherCluster(control, other);
-      // The address may have passed to another cluster since this node joined: that must not stop a working one.
+      // The address may have passed to another cluster since this node joined, which must not stop a working cluster.
       if (control.peers.replicaIds.size === 1) control.failNode(error);
       else control.observe({ level: 'error', name: 'join-ignored', fields: { error } });
     });
@@ -82,14 +86,9 @@ export function lookUp(
 ): void {
   askNode(control.peers.transport, endpoint, { kind: 'lookup', endpoint: ownEndpoint(control) })
     .then((answer) => {
-      if (
-        control.node.state === 'closing' ||
-        control.node.state === 'closed' ||
-        control.node.state === 'failed'
-      )
-        return;
-      if (isKommanderError(answer)) return;
-      // With other old nodes that come back, it could take writes beside the new cluster.
+      const isOver = ['closing', 'closed', 'failed'].includes(control.node.state);
+      if (isOver || isKommanderError(answer)) return;
+      // The cluster was recovered without this node. With other old nodes that come back, this node could take writes beside it.
       const oldId = clusterIdOf(control.cluster.genesis);
       if (answer.kind === 'member' && hasReplaced(answer.genesis, control.cluster))
         return control.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));

@@ -102,10 +102,10 @@ test('partition 0 restores members and partition map from its snapshot, not from
   const source = await (systemMachine(replicated).snapshot?.() ??
     assert.fail('it gives its state'));
   await systemMachine(control).restore?.(snapshotDataOf(await bytesOfSnapshot(source)));
-  assert.deepEqual(control.system, replicated.system);
-  assert.deepEqual(control.cluster.roster, replicated.system);
+  assert.deepEqual(control.system.state, replicated.system.state);
+  assert.deepEqual(control.cluster.roster, replicated.system.state);
   assert.equal(control.cluster.map, map);
-  assert.equal(control.isSystemKnown, true);
+  assert.equal(control.system.isApplied, true);
 });
 
 test('the stored form of a genesis record does not change', () => {

@@ -1,8 +1,7 @@
-// Forms a static cluster, and tracks which data directory belongs to each member. Every first member durably accepts
-// the same genesis record; the Raft groups start once all members have accepted. Each acceptance contains a nonce,
-// drawn when a node starts with an empty directory. A node that has lost its disk returns with a new nonce, so its
-// peers recognise it and ignore it (hazards 12 and 52) until an operator readmits it (`readmission.ts`), as a new
-// replica with the new nonce.
+// Takes the gossip of a peer (`sending.ts`). The gossip forms a cluster of listed members: every first member durably accepts
+// the same genesis record, and the Raft groups start once all have accepted. Each acceptance contains a nonce, drawn when a
+// node starts with an empty directory. A node that has lost its disk returns with a new nonce, so its peers recognize it and
+// ignore it (hazards 12 and 52) until an operator readmits it as a new replica (`members/readmission.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -17,7 +16,6 @@ import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
 import { hearRelease } from '../../peers/releases.ts';
 import type { Peer } from '../../peers/table.ts';
 import { trust, tryDistrust } from '../../peers/table.ts';
-import { followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import {
   isOtherDirectory,
@@ -27,23 +25,23 @@ import {
   takePart,
 } from './admissions.ts';
 import { hasLeft, hearRoster } from './roster.ts';
-import { sendGenesis, tellPeers } from './sending.ts';
+import { sendGossip, tellPeers } from './sending.ts';
 import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
 
-/** Handles a peer's genesis state. @throws MalformedBytesError */
+/** Handles a peer's gossip. @throws MalformedBytesError */
 export function handleGenesis(control: Control, from: NodeId, item: GenesisItem): void {
   const { genesis } = control.cluster;
-  const { settings } = control;
+
   const presented = item.acceptances.find(({ nodeId }) => nodeId === from);
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
   const peer = hearMember(control, presented, item);
-  if (peer === undefined || !isCurrent(control, presented, item.starts ?? [])) return;
-  // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
+  if (peer === undefined || !isCurrent(control, peer, presented.nonce, item.starts ?? [])) return;
+  // The addresses come first: after `item.endpoint`, a move of the sender would no longer look like news.
   const moves = item.addresses?.filter((address) => noteAddress(control.peers, address, from));
   if (moves?.length) tellPeers(control);
   if (item.endpoint !== undefined) noteEndpoint(control.peers, from, item.endpoint);
   if (item.complete && !isOtherDirectory(control, presented)) {
-    const known = item.acceptances.find(({ nodeId }) => nodeId === settings.nodeId);
+    const known = item.acceptances.find(({ nodeId }) => nodeId === control.settings.nodeId);
     if (!isOwn(control, known, from)) return;
     for (const acceptance of item.acceptances) noteAdmission(control, acceptance);
     if (!genesis.isComplete) {
@@ -53,8 +51,8 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   }
   if (genesis.isComplete) {
     checkDirectory(control, presented, !item.complete);
-    if (!item.complete || item.wantsAnswer === true) sendGenesis(control, from);
-    followMap(control);
+    if (!item.complete || item.wantsAnswer === true) sendGossip(control, from);
+
     return;
   }
   // A complete cluster exists already: nodes with empty directories must not form a second one.
@@ -72,7 +70,7 @@ function hearMember(
 ): Peer | undefined {
   const roster = item.roster === undefined ? undefined : decodeRoster(item.roster);
   if (roster !== undefined && item.complete && !hearRoster(control, sender, roster)) {
-    // It may have the name and the replica id of a member.
+    // A node of another cluster may have the name and the replica id of a member.
     checkDirectory(control, sender, false);
     return undefined;
   }
@@ -85,58 +83,54 @@ function hearMember(
   return peer;
 }
 
-/** Whether neither this node nor the peer has an older copy of its directory. Such a node takes no part. */
+/** Whether neither this node nor the peer has an older copy of its directory. A node with an older copy takes no part. */
 function isCurrent(
   control: Control,
-  { nodeId: peer, nonce }: GenesisAcceptance,
+  peer: Peer,
+  nonce: string,
   starts: readonly MemberStart[],
 ): boolean {
   let standing: ReturnType<typeof noteStarts>;
   try {
-    standing = noteStarts(control, peer, starts);
+    standing = noteStarts(control, peer.nodeId, starts);
   } catch (error) {
     if (!isKommanderError(error, 'NODE_OUTDATED')) throw error;
     control.failNode(error);
     return false;
   }
   if (standing === 'outdated') rejectPeer(control, peer, nonce);
-  if (standing === 'late') sendGenesis(control, peer);
+  if (standing === 'late') sendGossip(control, peer.nodeId);
   return standing === 'current';
 }
 
 /** A peer has forgotten what it had acknowledged: its directory must not be used again. */
-export function rejectForgetful(control: Control, peer: NodeId): void {
-  const admission = control.cluster.genesis.admissions.get(peer);
-  if (admission === undefined) return;
+export function rejectForgetful(control: Control, nodeId: NodeId): void {
+  const peer = control.peers.table.get(nodeId);
+  const admission = control.cluster.genesis.admissions.get(nodeId);
+  if (peer === undefined || admission === undefined) return;
   voidDirectory(control, peer, admission.nonce);
   rejectPeer(control, peer, admission.nonce);
 }
 
 /** Ignores a peer from now on, because its directory is an older copy. */
-function rejectPeer(control: Control, peer: NodeId, nonce: string): void {
-  const known = control.peers.table.get(peer);
-  if (known === undefined || !tryDistrust(known, { nonce, isEmpty: false })) return;
-  const fields = { peer, command: readmitCommand(peer) };
+function rejectPeer(control: Control, peer: Peer, nonce: string): void {
+  if (!tryDistrust(peer, { nonce, isEmpty: false })) return;
+  const fields = { peer: peer.nodeId, command: readmitCommand(peer.nodeId) };
   control.observe({ level: 'error', name: 'peer-outdated', fields });
-  // The starts in it tell the peer why.
-  sendGenesis(control, peer);
+  // The starts in the gossip tell the peer why.
+  sendGossip(control, peer.nodeId);
 }
 
 /**
  * Checks that a peer knows this node by its current data directory. If not, the node stops taking part.
  */
 function isOwn(control: Control, known: GenesisAcceptance | undefined, from: NodeId): boolean {
-  const { genesis } = control.cluster;
-  const { settings } = control;
-  const own = must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce');
+  const { genesis, roster } = control.cluster;
+  const own = must(genesis.admissions.get(control.settings.nodeId), 'a node knows its own nonce');
   if (known?.nonce === own.nonce) return true;
-  // The peer does not know yet that this node has joined, or was readmitted.
-  if (
-    known === undefined
-      ? control.cluster.roster.version > 0 && genesis.isComplete
-      : known.replicaId < own.replicaId
-  )
-    return true;
+  // The peer may not know yet that this node has joined, or was readmitted.
+  if (known === undefined && roster.version > 0 && genesis.isComplete) return true;
+  if (known !== undefined && known.replicaId < own.replicaId) return true;
   rejectDirectory(control, from);
   return false;
 }

@@ -1,4 +1,4 @@
-// Makes a newer roster the one that this node works with. It comes from partition 0 or from a peer: a node that is behind,
+// Makes a newer roster the one that this node works with. The roster comes from partition 0 or from a peer: a node that is behind,
 // or has no replica of partition 0, must know the new members before it can hear from them. Only committed rosters are
 // passed on, so the higher version is always right.
 
@@ -35,6 +35,7 @@ export function hearRoster(control: Control, sender: GenesisAcceptance, roster: 
   return true;
 }
 
+/** Whether a roster descends from this cluster's directories. Two clusters that were formed from one list have the same id. */
 function isOfLineage(
   { cluster: { genesis, roster: own } }: Control,
   { version, lineage }: Roster,
@@ -53,8 +54,8 @@ function refuseRoster(control: Control, peer: NodeId, roster: Roster): void {
     rejectDirectory(control, peer);
     return;
   }
-  if (control.rosterWork.hasRefusedRoster) return;
-  control.rosterWork.hasRefusedRoster = true;
+  if (control.gossip.hasRefusedRoster) return;
+  control.gossip.hasRefusedRoster = true;
   const reason = 'it belongs to another cluster that was formed with the same list of members';
   control.observe({ level: 'error', name: 'roster-refused', fields: { peer, reason } });
 }
@@ -65,13 +66,21 @@ export function adoptRoster(control: Control, roster: Roster): void {
   if (version <= control.cluster.roster.version || hasLeft(control)) return;
   control.cluster.roster = roster;
   if (hasLeft(control))
-    control.rosterWork.removedAtTicks.set(control.settings.nodeId, control.node.tickCount);
+    control.gossip.removedAtTicks.set(control.settings.nodeId, control.node.tickCount);
   else adoptMembers(control, roster);
   storeMembers(control);
   const fields = { version, members: members.map(({ nodeId }) => nodeId) };
   control.observe({ level: 'info', name: 'roster-changed', fields });
   adviseJoin(control);
   control.events.emit('rosterChanged', { version, members: members.map(shownMember) });
+}
+
+/** Takes the readmissions that partition 0 has applied to version 0 of the roster, which they leave at that version. */
+export function adoptReadmissions(control: Control, roster: Roster): void {
+  if (control.cluster.roster.version > 0) return;
+  control.cluster.roster = roster;
+  for (const { nodeId, nonce, replicaId } of roster.members)
+    if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
 }
 
 /** Warns a node that would form a cluster by itself on an empty disk, when the second node has joined it. */
@@ -88,7 +97,7 @@ function adviseJoin(control: Control): void {
 }
 
 function adoptMembers(control: Control, roster: Roster): void {
-  // Before they are forgotten, so that those who were removed hear of it too.
+  // The removed members are told too, before they are forgotten.
   tellPeers(control);
   for (const [nodeId, replicaId] of control.peers.replicaIds) {
     if (!isRemoved(roster, replicaId)) continue;
@@ -105,7 +114,7 @@ function adoptMembers(control: Control, roster: Roster): void {
   }
 }
 
-/** The connection follows when the new node has made its own, or with `connectMissing`: it may not be ready yet. */
+/** The new node may not be ready yet. This node connects to it once it has called, or in `connectMissing`. */
 function addMember(control: Control, { nodeId, replicaId, nonce }: RosterMember): void {
   // A removed node of this name may still be connected.
   disconnectRemoved(control, nodeId);
@@ -115,14 +124,14 @@ function addMember(control: Control, { nodeId, replicaId, nonce }: RosterMember)
 
 function forgetMember(control: Control, nodeId: NodeId): void {
   if (control.peers.table.get(nodeId)?.endpoint !== undefined)
-    control.rosterWork.removedAtTicks.set(nodeId, control.node.tickCount);
+    control.gossip.removedAtTicks.set(nodeId, control.node.tickCount);
   forgetPeer(control.peers, nodeId);
   control.cluster.genesis.admissions.delete(nodeId);
 }
 
 /** Closes the connection that was kept to a removed node, if there is one. */
 export function disconnectRemoved(control: Control, nodeId: NodeId): void {
-  if (!control.rosterWork.removedAtTicks.delete(nodeId)) return;
+  if (!control.gossip.removedAtTicks.delete(nodeId)) return;
   control.peers.outbox.forget(nodeId);
   control.peers.transport.setPeer(nodeId, undefined);
 }
@@ -139,6 +148,7 @@ export function nodeRemoved(nodeId: NodeId): KommanderError {
   );
 }
 
+/** A member as the public API shows it. */
 export function shownMember(member: RosterMember): ClusterMember {
   const { nodeId, endpoint, phase } = member;
   return { nodeId, endpoint, phase: phase === 'member' || phase === 'leaving' ? phase : 'joining' };

@@ -1,21 +1,24 @@
-// Tells peers what this node knows about the members: their directories, endpoints and starts, and the roster. It is the
-// first message of every connection. `genesis.ts` receives it.
+// The gossip: one message with all that a node knows about its cluster. It has the members' directories, endpoints and starts,
+// the roster, the version of the map and the sender's release. It is the first message of every connection, is sent again
+// when something changes, and is repeated by one timer until each peer is up to date. On the wire its kind is `genesis`.
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { peerHas } from '../../peers/features.ts';
 import { toldRelease } from '../../peers/releases.ts';
-import { connectedIds, connectedPeers, isConnected } from '../../peers/table.ts';
-import { takeSyncNews } from '../../replica/storage/writer.ts';
+import type { Peer } from '../../peers/table.ts';
+import { connectedIds, connectedPeers } from '../../peers/table.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import type { Control } from '../state/context.ts';
-import { announcedAddresses } from './endpoints.ts';
+import { afterMove, announcedAddresses } from './endpoints.ts';
 import { knownStarts } from './starts.ts';
 
-/** Ticks between genesis messages to each peer while the cluster forms. */
-const repeatTicks = 5;
+/** Ticks between the repetitions that a start waits for: while the cluster forms, and to peers that are unheard. */
+const urgentTicks = 5;
+/** Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer that knows is enough to stop a node. */
+const witnessesMax = 8;
 
-/** Sends this node's genesis state to a peer. */
-export function sendGenesis(
+export function sendGossip(
   control: Control,
   peer: NodeId,
   options?: { readonly wantsAnswer: true },
@@ -37,36 +40,53 @@ export function sendGenesis(
   scheduleTurn(control.replicas);
 }
 
+/** Sends the gossip to all connected peers. */
 export function tellPeers(control: Control): void {
-  for (const peer of connectedIds(control.peers)) sendGenesis(control, peer);
+  for (const peer of connectedIds(control.peers)) sendGossip(control, peer);
 }
 
-/** Repeats the genesis message until the cluster is complete and the peer has answered, since messages can be lost. */
-export function repeatGenesis(control: Control): void {
-  if (control.node.tickCount % repeatTicks !== 0) return;
-  for (const peer of control.peers.replicaIds.keys()) {
-    if (peer === control.settings.nodeId) continue;
-    if (!control.cluster.genesis.isComplete) sendGenesis(control, peer);
-    else if (isConnected(control.peers, peer) && isUnheard(control, peer))
-      sendGenesis(control, peer, { wantsAnswer: true });
+/** Repeats the gossip to the peers that need it, since messages can be lost. Called at every tick. */
+export function repeatGossip(control: Control): void {
+  const { node, settings, peers, cluster } = control;
+  const isUrgentDue = node.tickCount % urgentTicks === 0;
+  if (!cluster.genesis.isComplete) {
+    if (isUrgentDue) for (const nodeId of peers.table.keys()) sendGossip(control, nodeId);
+    return;
+  }
+  const isRound = node.tickCount % settings.electionTicks === 0;
+  if (!isRound && !isUrgentDue) return;
+  const witnesses = isRound ? takeWitnesses(control) : [];
+  // To commit a move, this node needs answers from peers, which must know of the move to send them.
+  const hasMoved = isRound && afterMove(control, cluster.roster) !== undefined;
+  for (const peer of connectedPeers(peers)) {
+    const isAsked = isRound ? isBehind(control, peer, hasMoved) : isUnheard(control, peer.nodeId);
+    if (isAsked) sendGossip(control, peer.nodeId, { wantsAnswer: true });
+    else if (witnesses.includes(peer)) sendGossip(control, peer.nodeId);
   }
 }
 
 /**
- * Whether a peer may know that this node's directory is an older copy, and has not said since this start what it knows. The two
- * hold no election until then. Earlier releases keep no starts.
+ * Whether a peer may know that this node's directory is an older copy, and has sent no gossip since this start. The two nodes
+ * exchange no votes until it has. A peer without a known start may be of generation 1, which neither keeps starts nor answers.
  */
 export function isUnheard({ peers, cluster: { roster } }: Control, nodeId: NodeId): boolean {
   const peer = peers.table.get(nodeId);
   return peer?.told === undefined && (peer?.start !== undefined || roster.version > 0);
 }
 
-/** Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer that knows is enough to stop a node. */
-const witnessesMax = 8;
+/** Whether a peer may lack this node's roster, map or endpoint. */
+function isBehind({ peers, cluster }: Control, { nodeId, told }: Peer, hasMoved: boolean): boolean {
+  if (told === undefined || told.mapVersion < cluster.map.version) return true;
+  return (
+    (hasMoved || told.rosterVersion < cluster.roster.version) && peerHas(peers, nodeId, 'roster')
+  );
+}
 
-/** Tells peers how far this node's directory has come, so that they recognise an older image. Called once per election timeout. */
-export function tellSynced(control: Control): void {
-  if (!takeSyncNews(control.replicas)) return;
-  const witnesses = connectedPeers(control.peers).filter(({ start }) => start !== undefined);
-  for (const { nodeId } of witnesses.slice(0, witnessesMax)) sendGenesis(control, nodeId);
+/** The peers that are told of this node's last synced write, so that they recognize an older copy of its directory; none if they know of it. */
+function takeWitnesses({ gossip, peers, replicas: { writer } }: Control): Peer[] {
+  if (gossip.toldSyncedAt === writer.syncedAt) return [];
+  gossip.toldSyncedAt = writer.syncedAt;
+  return connectedPeers(peers)
+    .filter(({ start }) => start !== undefined)
+    .slice(0, witnessesMax);
 }

@@ -1,10 +1,11 @@
-// Recognises an older copy of a data directory: a restored machine image, or a volume that was rolled back. It has forgotten
+// Recognizes an older copy of a data directory: a restored machine image, or a volume that was rolled back. Such a copy has forgotten
 // votes and acknowledged entries, like an emptied disk, but it looks complete. Every start of a node has a number, which grows
 // with its directory, and a random id. Members keep the last start that they know of each other, with the time of its last
 // synced write. A node takes no part if its directory lacks that start or that write, or has another start with the same
 // number, however often it was started since.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { list, record, text, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
 import type { Peer, PeerTable } from '../../peers/table.ts';
@@ -27,7 +28,7 @@ export function storedStarts(meta: Metadata): Map<NodeId, MemberStart> {
 export function knownStarts(control: Control): MemberStart[] {
   return [
     ...peerStarts(control.peers),
-    { ...control.ownStart, syncedAt: control.replicas.writer.syncedAt },
+    { ...control.gossip.ownStart, syncedAt: control.replicas.writer.syncedAt },
   ];
 }
 
@@ -37,38 +38,38 @@ function peerStarts({ table }: PeerTable): MemberStart[] {
 
 /** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
 const earlierMax = 64;
-/** How many are left when a peer has found nothing wrong with them. */
+/** Earlier starts that are left once a peer has found nothing wrong with them. */
 const earlierKept = 8;
 
 /**
  * The start that begins now.
  *
- * @param meta of the directory, as the last start has left it
+ * @param meta the metadata of the directory, as the last start has left it
  * @throws WAL_CORRUPT
  */
 export function nextStart(meta: Metadata, start: Omit<MemberStart, 'earlier'>): MemberStart {
   const [last] = decodeStarts(meta.get(metaKeys.ownStarts));
   if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
   const { earlier, incarnation, startId } = last;
-  // The first one that a peer does not know is what gives an older copy away: it must stay, so the newest one goes.
+  // The oldest start that a peer does not know gives an older copy away. It must stay, so a full list loses its newest start.
   const kept = earlier.slice(0, earlierMax - 1);
-  // Every write stores its mark.
+  // Every write stores its time under this key.
   const syncedAt = decodeNumber(meta.get(metaKeys.clockFloor));
   return { ...start, earlier: [...kept, { incarnation, startId, syncedAt }] };
 }
 
-/** A peer has compared the earlier starts with what it knows: most of them have served. */
+/** Drops most of the earlier starts, once a peer has compared them with the start that it knows. */
 function forgetEarlier(control: Control): void {
-  const { ownStart } = control;
+  const { ownStart } = control.gossip;
   if (ownStart.earlier.length <= 2 * earlierKept) return;
-  control.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
-  storeMeta(control.replicas, metaKeys.ownStarts, encodeStarts([control.ownStart]));
+  control.gossip.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
+  storeMeta(control.replicas, metaKeys.ownStarts, encodeStarts([control.gossip.ownStart]));
 }
 
 /**
  * Takes the starts that a peer knows.
  *
- * @returns whether the peer itself has a directory that is older than the one that this node knows, or may have
+ * @returns `outdated` if the peer's directory is older than the one that this node knows; `late` if it may be
  * @throws NODE_OUTDATED the peer knows a start of this node that is not in its directory
  */
 export function noteStarts(
@@ -76,7 +77,7 @@ export function noteStarts(
   from: NodeId,
   starts: readonly MemberStart[],
 ): 'current' | 'late' | 'outdated' {
-  const { ownStart: own } = control;
+  const { ownStart: own } = control.gossip;
   let isOutdated = false;
   let isLate = false;
   for (const start of starts) {
@@ -89,7 +90,7 @@ export function noteStarts(
     if (peer === undefined) continue;
     const known = peer.start;
     if (start.nodeId === from && known !== undefined && isBehind(start, known)) {
-      // With a lower number it may be a late message of an earlier start. If it is none, the peer learns from our answer.
+      // A lower number may come from a late message of an earlier start. Otherwise this node's answer stops the peer.
       if (start.incarnation < known.incarnation && known.incarnation !== voidIncarnation)
         isLate = true;
       else isOutdated = true;
@@ -111,7 +112,7 @@ export function isBehind(start: MemberStart, known: MemberStart): boolean {
   return same.startId !== known.startId || (same !== start && same.syncedAt < known.syncedAt);
 }
 
-/** Only a member itself says which start it has, for only it can show that its directory has the one before. */
+/** Whether to keep a start. Only a member can report its own, because only the member can show that its directory has the start before. */
 function isNews(
   control: Control,
   start: MemberStart,
@@ -134,21 +135,13 @@ function isNews(
 /** The number of a start that no directory can have. */
 const voidIncarnation = Number.MAX_SAFE_INTEGER;
 
-/** Makes every later start with a directory that of an older copy. */
-export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): void {
-  const peer = control.peers.table.get(nodeId);
-  if (peer === undefined) return;
-  keepStart(control, peer, {
-    nodeId,
-    nonce,
-    incarnation: voidIncarnation,
-    startId: '',
-    syncedAt: 0,
-    earlier: [],
-  });
+/** Makes every later start of the peer with the directory `nonce` count as that of an older copy. */
+export function voidDirectory(control: Control, peer: Peer, nonce: string): void {
+  const start = { incarnation: voidIncarnation, startId: '', syncedAt: 0, earlier: [] };
+  keepStart(control, peer, { nodeId: peer.nodeId, nonce, ...start });
 }
 
-/** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
+/** A peer runs generation 1, which keeps no starts. With a stored start, it would pass for a later release after this node restarts. */
 export function forgetStarts({ peers, replicas }: Control, peer: Peer): void {
   if (peer.start === undefined || peer.start.incarnation === voidIncarnation) return;
   noteStart(peer, undefined);
@@ -171,22 +164,18 @@ function outdated(own: MemberStart, peer: NodeId): KommanderError {
   );
 }
 
+const startFields = { incarnation: whole, startId: text, syncedAt: whole };
+const memberStartCodec = record<MemberStart>({
+  nodeId: text,
+  nonce: text,
+  ...startFields,
+  earlier: list(record<NodeStart>(startFields), earlierMax),
+});
+
 export function encodeStarts(starts: Iterable<MemberStart>): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
-  for (const { nodeId, nonce, incarnation, startId, syncedAt, earlier } of starts) {
-    writer.text(nodeId);
-    writer.text(nonce);
-    writer.varint(incarnation);
-    writer.text(startId);
-    writer.varint(syncedAt);
-    writer.varint(earlier.length);
-    for (const start of earlier) {
-      writer.varint(start.incarnation);
-      writer.text(start.startId);
-      writer.varint(start.syncedAt);
-    }
-  }
+  for (const start of starts) memberStartCodec.write(writer, start);
   return writer.finish();
 }
 
@@ -198,22 +187,7 @@ export function decodeStarts(bytes: Uint8Array | undefined): MemberStart[] {
     const reader = new ByteReader(bytes);
     const version = reader.uint8();
     if (version !== formatVersion) throw new MalformedBytesError(`starts of version ${version}`);
-    while (reader.remaining > 0) {
-      const nodeId = reader.text();
-      const nonce = reader.text();
-      const incarnation = reader.varint();
-      const startId = reader.text();
-      const syncedAt = reader.varint();
-      const earlier: NodeStart[] = [];
-      for (let count = reader.varint(); count > 0; count--) {
-        earlier.push({
-          incarnation: reader.varint(),
-          startId: reader.text(),
-          syncedAt: reader.varint(),
-        });
-      }
-      starts.push({ nodeId, nonce, incarnation, startId, syncedAt, earlier });
-    }
+    while (reader.remaining > 0) starts.push(memberStartCodec.read(reader));
     return starts;
   });
 }

@@ -15,15 +15,15 @@ import { readmitCommand } from '../gossip/admissions.ts';
 import {
   aboutSelf,
   askNode,
-  type JoinQuestion,
+  type DirectRequest,
+  type JoinRequest,
   type MemberAnswer,
-  type Question,
 } from '../gossip/direct-requests.ts';
 import { ownEndpoint } from '../gossip/endpoints.ts';
 import { commitRoster } from '../members/roster-changes.ts';
 import { backgroundOperation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
-import type { JoinAttempt } from '../state/roster.ts';
+import type { JoinAttempt } from '../state/joining.ts';
 
 /** Nodes that one member admits at a time. Others ask again. */
 const joinsMax = 8;
@@ -31,7 +31,11 @@ const joinsMax = 8;
 const phases = { voter: 'joiningAsVoter', learner: 'joiningAsLearner', none: 'member' } as const;
 
 /** Answers with this node's view of the cluster. @throws NODE_CLOSED; MEMBERSHIP_REFUSED asking again will not help */
-export function answerAsMember(control: Control, from: NodeId, question: Question): MemberAnswer {
+export function answerAsMember(
+  control: Control,
+  from: NodeId,
+  request: DirectRequest,
+): MemberAnswer {
   const { genesis, roster } = control.cluster;
   const { state } = control.node;
   const { nodeId } = control.settings;
@@ -40,8 +44,8 @@ export function answerAsMember(control: Control, from: NodeId, question: Questio
     throw new KommanderError(`"${nodeId}" has stopped`, { code: 'NODE_CLOSED', details });
   }
   const isJoin =
-    question.kind === 'join' && question.clusterId === clusterIdOf(genesis) && state === 'running';
-  const problem = isJoin ? handleJoin(control, from, question) : undefined;
+    request.kind === 'join' && request.clusterId === clusterIdOf(genesis) && state === 'running';
+  const problem = isJoin ? handleJoin(control, from, request) : undefined;
   const endpoints = new Map<NodeId, Endpoint>();
   for (const peer of connectedPeers(control.peers))
     if (peer.endpoint !== undefined) endpoints.set(peer.nodeId, peer.endpoint);
@@ -58,14 +62,14 @@ export function answerAsMember(control: Control, from: NodeId, question: Questio
 }
 
 /** Begins to admit a node, unless that is under way. @returns what has gone wrong so far */
-function handleJoin(control: Control, nodeId: NodeId, question: JoinQuestion): string | undefined {
+function handleJoin(control: Control, nodeId: NodeId, request: JoinRequest): string | undefined {
   if (control.peers.replicaIds.has(nodeId)) {
-    noteEmptied(control, nodeId, question);
+    noteEmptied(control, nodeId, request);
     return undefined;
   }
   checkUpgraded(control.peers, 'roster', { upTo: 'hold' });
   checkRoom(control, control.cluster.roster);
-  const { joins } = control.rosterWork;
+  const { attempts: joins } = control.joining;
   const attempt = joins.get(nodeId) ?? { isRunning: false, problem: undefined };
   if (attempt.isRunning) return attempt.problem;
   if (joins.size >= joinsMax) {
@@ -73,14 +77,14 @@ function handleJoin(control: Control, nodeId: NodeId, question: JoinQuestion): s
   }
   if (joins.size >= joinsMax) return `${joinsMax} other nodes are being admitted`;
   joins.set(nodeId, attempt);
-  void admit(control, { ...question, nodeId }, attempt);
+  void admit(control, { ...request, nodeId }, attempt);
   return attempt.problem;
 }
 
 /** Commits a roster with the new node. Never rejects: a failure is left in `attempt`. */
 async function admit(
   control: Control,
-  { nodeId, nonce, endpoint, role }: JoinQuestion & { readonly nodeId: NodeId },
+  { nodeId, nonce, endpoint, role }: JoinRequest & { readonly nodeId: NodeId },
   attempt: JoinAttempt,
 ): Promise<void> {
   attempt.isRunning = true;
@@ -108,7 +112,7 @@ async function admit(
       checkRoom(control, roster);
       return withMember(roster, { nodeId, endpoint, nonce, phase: phases[role] });
     });
-    control.rosterWork.joins.delete(nodeId);
+    control.joining.attempts.delete(nodeId);
   } catch (error) {
     attempt.problem = messageOf(error);
   } finally {
@@ -123,7 +127,7 @@ function checkRoom(control: Control, { members }: Roster): void {
 }
 
 /** Lets an operator readmit a member that asks to join with another directory.  */
-function noteEmptied(control: Control, peer: NodeId, { nonce }: JoinQuestion): void {
+function noteEmptied(control: Control, peer: NodeId, { nonce }: JoinRequest): void {
   const known = control.peers.table.get(peer);
   const isAdmitted = control.cluster.genesis.admissions.get(peer)?.nonce === nonce;
   if (known === undefined || isAdmitted || !tryNoteEmptied(known, nonce)) return;

@@ -4,7 +4,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
 import { genesisState, type SystemState } from '../../../cluster/system-state.ts';
-import type { Heard, NewcomerAnswer, Question } from '../gossip/direct-requests.ts';
+import type { DirectRequest, Heard, NewcomerAnswer } from '../gossip/direct-requests.ts';
 import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
 
 type Acceptor = Heard<NewcomerAnswer>;
@@ -81,12 +81,12 @@ async function propose(
 async function granting(
   newcomer: Newcomer,
   others: readonly Acceptor[],
-  question: Question,
+  request: DirectRequest,
 ): Promise<Acceptor[]> {
   const endpoints = others.map(({ askedAt }) => askedAt);
   const [own, answers] = await Promise.all([
-    answerAsNewcomer(newcomer, question),
-    askAll(newcomer, endpoints, question),
+    answerAsNewcomer(newcomer, request),
+    askAll(newcomer, endpoints, request),
   ]);
   // Another node may be at an endpoint by now, and none may count twice.
   const same = answers.filter(

@@ -1,6 +1,6 @@
 // Finds a cluster for a node with an empty directory. In rounds, the node looks for others (`search.ts`). If members answer,
 // the node asks them for admission until it is in their roster; if no member answers, it may form a cluster (`founding.ts`). The node
-// gets its replicas later, as a member (`roster/own-entry.ts`).
+// gets its replicas later, as a member (`own-entry.ts`).
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';

@@ -19,9 +19,9 @@ import type { NodeSettings } from '../../shared/options.ts';
 import {
   aboutSelf,
   askNode,
+  type DirectRequest,
   type Heard,
   type NewcomerAnswer,
-  type Question,
 } from '../gossip/direct-requests.ts';
 
 export interface Newcomer {
@@ -51,15 +51,15 @@ export interface Newcomer {
 /** Answers a direct request, after storing any promise that it makes. */
 export async function answerAsNewcomer(
   newcomer: Newcomer,
-  question: Question,
+  request: DirectRequest,
 ): Promise<NewcomerAnswer> {
   const { settings } = newcomer;
-  if (question.kind === 'lookup' && question.endpoint !== undefined)
-    noteHint(newcomer.hints, question.endpoint);
-  if (question.kind === 'chosen') {
-    newcomer.chosen ??= question.record;
+  if (request.kind === 'lookup' && request.endpoint !== undefined)
+    noteHint(newcomer.hints, request.endpoint);
+  if (request.kind === 'chosen') {
+    newcomer.chosen ??= request.record;
   }
-  const next = nextAcceptor(newcomer, question);
+  const next = nextAcceptor(newcomer, request);
   if (next !== undefined) await storeAcceptor(newcomer, next);
   return {
     kind: 'newcomer',
@@ -74,11 +74,11 @@ export async function answerAsNewcomer(
 }
 
 /** The state after granting a request; undefined to refuse it. A refusal is always safe, so no request queues behind a write. */
-function nextAcceptor(newcomer: Newcomer, question: Question): AcceptorState | undefined {
+function nextAcceptor(newcomer: Newcomer, request: DirectRequest): AcceptorState | undefined {
   const { acceptor, mayFound, storing, failure } = newcomer;
   if (!mayFound || storing !== undefined || failure !== undefined) return undefined;
-  if (question.kind === 'prepare') return afterPrepare(acceptor, question.ballot);
-  return question.kind === 'accept' ? afterAccept(acceptor, question) : undefined;
+  if (request.kind === 'prepare') return afterPrepare(acceptor, request.ballot);
+  return request.kind === 'accept' ? afterAccept(acceptor, request) : undefined;
 }
 
 function storeAcceptor(newcomer: Newcomer, acceptor: AcceptorState): Promise<void> {
@@ -108,19 +108,19 @@ export function noteHint(hints: Set<Endpoint>, endpoint: Endpoint): void {
   if (hints.size < memberCountMax) hints.add(endpoint);
 }
 
-/** Questions that are under way at a time. */
-const questionsMax = 16;
+/** Requests that are under way at a time. */
+const requestsMax = 16;
 
 /** Sends a request to each endpoint. @returns the answers, in the order of the endpoints */
 export async function askAll(
   { transport }: Newcomer,
   endpoints: readonly Endpoint[],
-  question: Question,
+  request: DirectRequest,
 ): Promise<(Heard | KommanderError)[]> {
   const answers: (Heard | KommanderError)[] = [];
-  for (let at = 0; at < endpoints.length; at += questionsMax) {
-    const some = endpoints.slice(at, at + questionsMax);
-    answers.push(...(await Promise.all(some.map((each) => askNode(transport, each, question)))));
+  for (let at = 0; at < endpoints.length; at += requestsMax) {
+    const some = endpoints.slice(at, at + requestsMax);
+    answers.push(...(await Promise.all(some.map((each) => askNode(transport, each, request)))));
   }
   return answers;
 }

@@ -1,21 +1,14 @@
-// Brings this node's own entry in the roster up to date: it commits its endpoint after a move, and gets its replicas after
+// Brings this node's own entry in the roster up to date: the node commits its endpoint after a move, and gets its replicas after
 // it was admitted. The roster says what is left to do, so the work continues after a restart.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { isEverywhere, isRetired, partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { hasLabels } from '../../../cluster/placement.ts';
-import {
-  isJoining,
-  memberNamed,
-  type Roster,
-  type RosterMember,
-  withEndpoint,
-  withPhases,
-} from '../../../cluster/roster.ts';
+import { isJoining, memberNamed, type RosterMember, withPhases } from '../../../cluster/roster.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
-import { ownEndpoint } from '../gossip/endpoints.ts';
+import { afterMove } from '../gossip/endpoints.ts';
 import { refreshMap } from '../map/committing.ts';
 import { changeWithNewPartitions, type Goal } from '../members/partition-steps.ts';
 import { commitRoster } from '../members/roster-changes.ts';
@@ -23,9 +16,12 @@ import type { Operation } from '../operation.ts';
 import { backgroundOperation, pause } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** Begins what is to be done, unless it is under way. */
-export function advanceOwnEntry(control: Control): void {
-  const { rosterWork: work } = control;
+/** Begins what is to be done, unless it is under way. Called at every tick; it looks four times per election timeout. */
+export function tickOwnEntry(control: Control): void {
+  const { tickCount, state } = control.node;
+  if (state !== 'running' || tickCount % Math.ceil(control.settings.electionTicks / 4) !== 0)
+    return;
+  const { joining: work } = control;
   const { roster } = control.cluster;
   const own = memberNamed(roster, control.settings.nodeId);
   if (own === undefined || (!isJoining(own) && afterMove(control, roster) === undefined)) {
@@ -40,7 +36,7 @@ export function advanceOwnEntry(control: Control): void {
 /** Never rejects: what has failed is logged, and begun again. */
 async function update(operation: Operation, own: RosterMember): Promise<void> {
   const { control } = operation;
-  const { rosterWork: work } = control;
+  const { joining: work } = control;
   try {
     if (afterMove(control, control.cluster.roster) === undefined)
       await takeReplicas(operation, own);
@@ -56,17 +52,6 @@ async function update(operation: Operation, own: RosterMember): Promise<void> {
   } finally {
     work.ownChange = undefined;
   }
-}
-
-/** The next roster, if this node is not where the present one says. */
-export function afterMove(control: Control, roster: Roster): Roster | undefined {
-  const { nodeId } = control.settings;
-  const endpoint = ownEndpoint(control);
-  // A cluster gets no new format merely because it was upgraded.
-  const isLeftOpen = memberNamed(roster, nodeId)?.endpoint === undefined;
-  const isAsBefore = isLeftOpen || endpoint === control.peers.releases.inheritedEndpoint;
-  if (endpoint === undefined || (roster.version === 0 && isAsBefore)) return undefined;
-  return withEndpoint(roster, { nodeId, endpoint, movedAt: control.node.startedAt });
 }
 
 async function takeReplicas(operation: Operation, { nodeId, phase }: RosterMember): Promise<void> {

@@ -5,7 +5,11 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
-import { chosenGenesis, type Genesis } from '../../shared/formats/genesis-record.ts';
+import {
+  chosenGenesis,
+  type Genesis,
+  isFoundedTogether,
+} from '../../shared/formats/genesis-record.ts';
 import type { Heard } from '../gossip/direct-requests.ts';
 import { askAll, type Newcomer, noteHint } from './newcomer.ts';
 
@@ -51,11 +55,6 @@ export async function lookUpAll(
     others: [...others.values()],
     errors: ofListed.filter((each) => isKommanderError(each)),
   };
-}
-
-/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met through one that the cluster does not include. */
-export function isFoundedTogether({ record }: Genesis): boolean {
-  return record.version > 0 && record.members.length > 1;
 }
 
 function knownRecord({ chosen, acceptor }: Newcomer): SystemState | undefined {

@@ -1,12 +1,10 @@
 // What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and data that this node
 // no longer needs goes.
 
-import { connectedPeers } from '../../peers/table.ts';
 import { dropRetired } from '../../replica/ranges/dropping.ts';
 import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
 import { stopStrandedSources } from '../../replica/ranges/in-memory.ts';
 import { storeRanges } from '../../replica/ranges/storing.ts';
-import { sendGenesis } from '../gossip/sending.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import { driveChanges } from './driving.ts';
@@ -23,14 +21,6 @@ export function tickMap(control: Control): void {
   dropRetired(control.replicas);
   storeRanges(control.replicas, isRound);
   if (!isRound) return;
-  repeatVersion(control);
   stopStrandedSources(control.replicas);
   examineStrays(control);
-}
-
-function repeatVersion(control: Control): void {
-  for (const { nodeId, told } of connectedPeers(control.peers)) {
-    if (told === undefined || told.mapVersion < control.cluster.map.version)
-      sendGenesis(control, nodeId, { wantsAnswer: true });
-  }
 }

@@ -59,7 +59,7 @@ export interface Applying {
   /**
    * The last entry applied to the state machine; after a start, the last one in its own store. Below `lastApplied` if
    * entries of the library followed, above it if the machine's own store was ahead of the log. It is an original
-   * index (`formation/gaps.ts`).
+   * index (`formats/gaps.ts`).
    */
   machineIndex: LogIndex;
   /** Entries up to this index were committed before the start, and are delivered as restored. */

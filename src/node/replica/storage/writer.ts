@@ -100,13 +100,6 @@ export function dropQueuedRequests({ writer }: Replicas): void {
   writer.queue = [];
 }
 
-/** Whether a partition has had a synced write since this was last asked. */
-export function takeSyncNews({ writer }: Replicas): boolean {
-  const { hasSyncNews } = writer;
-  writer.hasSyncNews = false;
-  return hasSyncNews;
-}
-
 function enterStage(replicas: Replicas, stage: WriterStage): void {
   const { writer } = replicas;
   assert(
@@ -184,7 +177,6 @@ async function write(
   // Metadata alone does not count: peers would store each other's times for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;
-  writer.hasSyncNews = true;
 }
 
 function completeBatch(replicas: Replicas): void {

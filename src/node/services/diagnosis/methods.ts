@@ -101,7 +101,9 @@ function nodeRows(services: Services, { own, reports, absences }: Facts): NodeOv
     return {
       nodeId,
       endpoint:
-        nodeId === own.nodeId ? services.control.endpoint : (connection?.endpoint ?? endpoint),
+        nodeId === own.nodeId
+          ? services.control.gossip.endpoint
+          : (connection?.endpoint ?? endpoint),
       zone: services.cluster.map.sites.find((site) => site.nodeId === nodeId)?.zone,
       phase,
       report,

@@ -25,6 +25,7 @@ import { decodeMetadata, metaKeys } from './meta.ts';
  */
 export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
 
+/** The record that the cluster was formed with, and the directories that take part. @owner control/gossip */
 export interface Genesis {
   readonly record: SystemState;
   /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
@@ -287,4 +288,9 @@ function hashOf({ record, origin, gaps }: Pick<Genesis, 'record' | 'origin' | 'g
   if (origin !== undefined) hash.update(origin);
   if (gaps !== undefined) hash.update(encodeGaps(gaps));
   return hash.digest('hex');
+}
+
+/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met through one that the cluster does not include. */
+export function isFoundedTogether({ record }: Genesis): boolean {
+  return record.version > 0 && record.members.length > 1;
 }

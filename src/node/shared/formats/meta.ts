@@ -18,11 +18,11 @@ export const metaKeys = {
   nodeId: 'node-id',
   /** Number of starts of this node. */
   incarnation: 'incarnation',
-  /** The last known starts of the other members (`formation/starts.ts`). */
+  /** The last known starts of the other members (`gossip/starts.ts`). */
   starts: 'member-starts',
   /** The last starts with this directory. */
   ownStarts: 'own-starts',
-  /** The level of release that all members are known to have (`upgrade/releases.ts`). */
+  /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
   inheritedEndpoint: 'inherited-endpoint',

@@ -30,7 +30,7 @@ export function checkFleetNode(world: World, seat: Seat, host: Host): void {
   for (const partitionId of fleet.configurations.keys()) {
     if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
   }
-  for (const roster of [host.control.system, host.cluster.roster]) {
+  for (const roster of [host.control.system.state, host.cluster.roster]) {
     if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
   }
   for (const partition of host.replicas.partitions.values()) checkConfiguration(world, partition);

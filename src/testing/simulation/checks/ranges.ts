@@ -21,7 +21,7 @@ export function checkMaps(world: World, life: Life): void {
   const { host, seat } = life;
   if (host === undefined) return;
   const ranges = rangesOf(world);
-  for (const map of [host.control.system.map, host.cluster.map]) {
+  for (const map of [host.control.system.state.map, host.cluster.map]) {
     if (checkedMaps.has(map)) continue;
     checkedMaps.add(map);
     const known = ranges.maps.get(map.version) ?? map;

@@ -1,0 +1,34 @@
+// What a node keeps to tell its peers about itself and the cluster, and to find them. What it has heard of each is in the peer's record.
+
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { DiscoveredNode } from '../../../ports/discovery.ts';
+import type { Endpoint, MemberStart, NodeId } from '../../../ports/transport.ts';
+
+export interface Gossip {
+  /** The option `advertise`, or else where the transport listens. */
+  endpoint: Endpoint;
+  /** The last report of discovery. */
+  discovered: readonly DiscoveredNode[];
+  /** This start, and the earlier ones with this directory. */
+  ownStart: MemberStart;
+  /** The time of the last synced write that peers were told of. */
+  toldSyncedAt: Timestamp;
+  /** When nodes were removed that stay connected for an election timeout, so that they hear of their removal. It may name this node. */
+  readonly removedAtTicks: Map<NodeId, number>;
+  /** Whether the roster of another cluster was logged. */
+  hasRefusedRoster: boolean;
+  /** How many endpoints were asked for the roster since the start. */
+  lookupCount: number;
+}
+
+export function newGossip(endpoint: Endpoint, ownStart: MemberStart): Gossip {
+  return {
+    endpoint,
+    discovered: [],
+    ownStart,
+    toldSyncedAt: 0,
+    removedAtTicks: new Map(),
+    hasRefusedRoster: false,
+    lookupCount: 0,
+  };
+}
