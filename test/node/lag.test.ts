@@ -15,6 +15,7 @@ import { queueOf } from '../../src/recipes/queue.ts';
 import { waitFor } from '../../src/recipes/waiting.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { journal } from '../support/journal.ts';
+import { layersOf } from '../support/layers.ts';
 import {
   codeOf,
   electionMs,
@@ -186,13 +187,12 @@ test('a leader whose apply hangs does not keep a node without a replica waiting'
   assert.equal(await lastOf(cluster, 'c'), 'one');
 });
 
-test('the health of gRPC needs a node that keeps up and has no stopped replica', () => {
+test('the health of gRPC needs a node that keeps up and has no stopped replica', async () => {
+  const { host } = await layersOf({ nodeId: 'a', members: ['a'] });
   const isReady = (isOutdone: boolean, stopped?: Error): boolean => {
-    const host = {
-      ...{ state: 'running', settings: {}, roster: { members: [] } },
-      ...{ lag: { isOutdone }, partitions: new Map([[1, { stopped }]]) },
-    };
-    return nodeCalls(host as never, undefined as never).isReady();
+    Object.assign(host.replicas.lag, { isOutdone });
+    host.replicas.partitions.set(1, { stopped } as never);
+    return nodeCalls(host, undefined as never).isReady();
   };
   assert.deepEqual(
     [isReady(false), isReady(true), isReady(false, new Error('x'))],

@@ -6,8 +6,7 @@ import { hasReady, step } from '../../raft/raft.ts';
 import type { Message, PeerMessage } from '../../raft/types.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
-import type { Turns } from './state/turns.ts';
-import { listBits } from './state/turns.ts';
+import { listBits, type Turns } from './state/turns.ts';
 
 /** Schedules a turn in which the partition's core is asked for work. */
 export function markDirty(replicas: Replicas, partition: Partition): void {
@@ -62,7 +61,7 @@ export function endTurn(turns: Turns): void {
   turns.isScheduled = false;
 }
 
-/** For long work: the result is awaited between its steps, and gives the event loop a turn when `sliceMs` are used up. */
+/** Long work awaits the returned function between its steps. The function yields to the event loop once per `sliceMs`. */
 export function takingTurns(replicas: Replicas, sliceMs = 10): () => Promise<void> {
   const { clock } = replicas.settings;
   let sinceMs = clock.monotonicMs();

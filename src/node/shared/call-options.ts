@@ -3,8 +3,7 @@
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
 import type { ReplicateOptions, WaitOptions } from './api/node.ts';
 import { badArgument } from './bad-argument.ts';
-import type { Shared } from './context.ts';
-import { nowMs } from './context.ts';
+import { nowMs, type Shared } from './context.ts';
 import type { WaitLimits } from './wait.ts';
 
 export const noOptions = {};

@@ -5,6 +5,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
 import { lastTerm } from '../../../raft/log.ts';
 import { earlierMember } from '../../peers/features.ts';
+import { stopPartition } from '../../replica/failure.ts';
 import { observeMassEvent } from '../../replica/mass-events.ts';
 import { noteRemoved } from '../../replica/membership/changes.ts';
 import { dismissCallers, emptyReplica, isAtRest } from '../../replica/ranges/dropping.ts';
@@ -87,7 +88,7 @@ async function examine(control: Control, partition: Partition): Promise<void> {
     else if (isAtRest(partition))
       guard(control.replicas, partition, () => emptyReplica(control.replicas, partition));
   } catch (error) {
-    if (!isKommanderError(error)) control.replicas.loop.stopPartition(partition, error);
+    if (!isKommanderError(error)) stopPartition(control.replicas, partition, error);
   } finally {
     control.partitionWork.strayRounds.delete(partition);
     control.partitionWork.doubted.delete(partition);

@@ -3,6 +3,7 @@
 // begins at once, at whichever index the replica stands.
 
 import { assert } from '../../../base/assert.ts';
+import { stopPartition } from '../failure.ts';
 import type { ApplierStage, Applying, HoldReason } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -57,7 +58,7 @@ export function resumeAfter(
     },
     (error: unknown) => {
       leaveStage();
-      replicas.loop.stopPartition(partition, error);
+      stopPartition(replicas, partition, error);
     },
   );
 }

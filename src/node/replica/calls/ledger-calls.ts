@@ -7,14 +7,12 @@ import { decodeLedgerRequest, ledgerPayload } from '../../shared/formats/ledger-
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { receiptCodec } from '../ledger/ledger-format.ts';
-import type { Attempt } from '../ledger/submitting.ts';
-import { submitAttempt } from '../ledger/submitting.ts';
+import { type Attempt, submitAttempt } from '../ledger/submitting.ts';
 import { checkForwardedSizes } from '../proposals/forwarded.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Addressed } from './remote.ts';
-import { addressed, addressOf } from './remote.ts';
+import { type Addressed, addressed, addressOf } from './remote.ts';
 import { checkServing } from './requests.ts';
 
 export async function askHere(

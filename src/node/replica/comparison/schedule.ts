@@ -9,8 +9,7 @@ import { callLeader } from '../leadership/leader-calls.ts';
 import { isLeading } from '../replicas.ts';
 import { comparisonsOf, type Due } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import { isRunning } from '../state/partition.ts';
+import { isRunning, type Partition } from '../state/partition.ts';
 import { compareReplicas, compareTopic, verifyMsMax } from './comparing.ts';
 import { checkpointComparisonId, sampleOf } from './sampling.ts';
 

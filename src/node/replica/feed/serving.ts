@@ -22,8 +22,7 @@ import { isFollowing } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';
 import { within } from '../state/log-pages.ts';
-import type { Partition } from '../state/partition.ts';
-import { isLogDropped } from '../state/partition.ts';
+import { isLogDropped, type Partition } from '../state/partition.ts';
 
 export const feedLimits = {
   pageEntriesMax: 1_024,

@@ -13,8 +13,7 @@ import { observeMassEvent } from '../mass-events.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
-import type { Partition } from '../state/partition.ts';
-import { isRunning } from '../state/partition.ts';
+import { isRunning, type Partition } from '../state/partition.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { cannotStore, committedIndex } from './lagging.ts';
 

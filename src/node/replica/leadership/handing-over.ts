@@ -1,8 +1,7 @@
 // Hands the leadership of many partitions to other nodes, before this node closes or rebuilds a replica.
 
 import { successors, transferLeadership } from '../../../raft/raft.ts';
-import type { ReplicaId } from '../../../raft/types.ts';
-import { Role } from '../../../raft/types.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import { isCrowded } from '../replicas.ts';

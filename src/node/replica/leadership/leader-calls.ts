@@ -2,13 +2,11 @@
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { PeerCall } from '../../peers/calls.ts';
-import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { callPeer, type PeerCall, takesCalls } from '../../peers/calls.ts';
 import { connectedIds } from '../../peers/table.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import { hasReplica } from '../state/partition.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
 import { noLeader } from './errors.ts';
 
 /**

@@ -31,8 +31,7 @@ import { replicaOf } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { MissedRemoval } from '../state/membership.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Proposal, ProposalOrigin } from '../state/proposals.ts';
-import { systemProposal } from '../state/proposals.ts';
+import { type Proposal, type ProposalOrigin, systemProposal } from '../state/proposals.ts';
 import { formerReplicas } from './readmission-step.ts';
 
 const kinds = {

@@ -2,8 +2,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
-import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
-import { Role } from '../../../raft/types.ts';
+import { type ConfState, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/members.ts';
 import { isConnected } from '../../peers/table.ts';
 import type { Replicas } from '../state/context.ts';

@@ -2,8 +2,7 @@
 // Writes, checkpoints, readmissions and membership changes all go this way. A proposal is sent only once, because it may have been appended although the answer was lost. `forwarded.ts` receives the proposals and the answers.
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
-import type { ProposeResponseItem } from '../../../ports/transport.ts';
-import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
 import { encodePayload } from '../../shared/formats/payload.ts';
 import { takeRequestId } from '../../shared/lifecycle.ts';
 import type { Replicas } from '../state/context.ts';

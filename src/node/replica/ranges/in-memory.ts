@@ -3,6 +3,7 @@
 
 import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
+import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
@@ -25,7 +26,7 @@ export function isNeededBySplit(
 export function stopStrandedSources(replicas: Replicas): void {
   for (const [{ id, stopped }, source] of replicas.ranges.splitSources) {
     if (stopped !== undefined && source.stopped === undefined && replicas.partitions.has(id))
-      replicas.loop.stopPartition(source, stopped);
+      stopPartition(replicas, source, stopped);
   }
 }
 

@@ -7,6 +7,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { limitsOf } from '../../shared/call-options.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { stopPartition } from '../failure.ts';
 import { pageTopic } from '../feed/serving.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
 import { isLeading } from '../replicas.ts';
@@ -28,7 +29,7 @@ export function seeksLongerLog(replicas: Replicas, partition: Partition): boolea
     const search = { term: raft.currentTerm, fromIndex, isOver: false };
     snapshots.search = search;
     handOver(replicas, partition, search)
-      .catch((error: unknown) => replicas.loop.stopPartition(partition, error))
+      .catch((error: unknown) => stopPartition(replicas, partition, error))
       .finally(() => {
         search.isOver = true;
       });

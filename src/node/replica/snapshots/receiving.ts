@@ -24,6 +24,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
 import { mergeTimestamp } from '../../shared/time/stamping.ts';
+import { stopPartition } from '../failure.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -230,7 +231,7 @@ async function receiveAll(
       install(replicas, partition, receive, await writer.finish());
     else await writer.suspend();
   } catch (error) {
-    if (!isStoreFailure(error)) return replicas.loop.stopPartition(partition, error);
+    if (!isStoreFailure(error)) return stopPartition(replicas, partition, error);
     // The leader announces the snapshot again when it has had no answer for a while.
     const { name } = receive;
     const fields = { partitionId: partition.id, snapshot: name, error };
@@ -379,7 +380,7 @@ export function dropPassedDraft(replicas: Replicas, partition: Partition): void 
   partition.snapshots.draft = undefined;
   partition.snapshots.receiving = partition.snapshots.receiving
     .then(() => discarded(replicas, replicas.wal.snapshots.remove(name)))
-    .catch((error: unknown) => replicas.loop.stopPartition(partition, error));
+    .catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 
 /** Closes the files of transfers that have gone silent. Called at every tick. */

@@ -5,6 +5,7 @@ import type { SnapshotDescriptor } from '../../shared/formats/snapshot-descripto
 import { encodeDescriptor, rebuiltName } from '../../shared/formats/snapshot-descriptor.ts';
 import { takeRequestId } from '../../shared/lifecycle.ts';
 import { restoreApplied } from '../apply/applier.ts';
+import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';
@@ -54,7 +55,7 @@ export async function replaceState(
   await enqueueCommit(replicas, partition);
   holdSnapshot(partition, copy.stored?.name);
   await restoreApplied(replicas, partition, snapshot).catch((error: unknown) => {
-    replicas.loop.stopPartition(partition, error);
+    stopPartition(replicas, partition, error);
     throw error;
   });
 }

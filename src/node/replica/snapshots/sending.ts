@@ -16,6 +16,7 @@ import type { InstallSnapshot } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/table.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/snapshots/transfers.ts';
@@ -211,7 +212,7 @@ function pump(replicas: Replicas, send: SnapshotSend): void {
   send.isPumping = true;
   sendPieces(replicas, send)
     .catch((error: unknown) => failReading(replicas, send, error))
-    .catch((error: unknown) => replicas.loop.stopPartition(send.partition, error));
+    .catch((error: unknown) => stopPartition(replicas, send.partition, error));
 }
 
 async function sendPieces(replicas: Replicas, send: SnapshotSend): Promise<void> {

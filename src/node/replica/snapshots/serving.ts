@@ -6,6 +6,7 @@
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/snapshots/transfers.ts';
@@ -114,7 +115,7 @@ function pump(replicas: Replicas, serve: SnapshotServe): void {
   serve.isPumping = true;
   sendRequested(replicas, serve)
     .catch((error: unknown) => failReading(replicas, serve, error))
-    .catch((error: unknown) => replicas.loop.stopPartition(serve.partition, error));
+    .catch((error: unknown) => stopPartition(replicas, serve.partition, error));
 }
 
 async function sendRequested(replicas: Replicas, serve: SnapshotServe): Promise<void> {

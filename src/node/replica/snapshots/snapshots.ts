@@ -22,6 +22,7 @@ import {
   type StateStream,
   StateStreamError,
 } from '../../shared/state-stream.ts';
+import { stopPartition } from '../failure.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
@@ -154,7 +155,7 @@ async function produceState(
     .finally(() => done(failure));
   trackWork(replicas, work);
   if (!isFixed) return work;
-  work.catch((error: unknown) => replicas.loop.stopPartition(partition, error));
+  work.catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 
 /** Makes `close` wait for it. */

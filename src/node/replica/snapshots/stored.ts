@@ -13,6 +13,7 @@ import {
   type SnapshotDescriptor,
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
@@ -78,7 +79,7 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
     if (isNeeded(partition, name)) continue;
     partition.snapshots.names.delete(name);
     discarded(replicas, replicas.wal.snapshots.remove(name)).catch((error: unknown) => {
-      replicas.loop.stopPartition(partition, error);
+      stopPartition(replicas, partition, error);
     });
   }
 }

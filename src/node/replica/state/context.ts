@@ -19,12 +19,10 @@ import {
   newCheckpointSchedule,
   newNodeSnapshots,
 } from './snapshots/transfers.ts';
-import type { StorageRequest } from './storage/writer.ts';
-import { newStorageWriter, type StorageWriter } from './storage/writer.ts';
+import { newStorageWriter, type StorageRequest, type StorageWriter } from './storage/writer.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
 import type { NodeQuiet } from './ticks/quiet.ts';
-import type { Turns } from './turns.ts';
-import { newTurns } from './turns.ts';
+import { newTurns, type Turns } from './turns.ts';
 
 /** All that the replicas ask of the layers above them. */
 export interface ReplicaOwner {
@@ -40,13 +38,13 @@ export interface ReplicaOwner {
   readonly onUnwatched: (partition: Partition) => void;
 }
 
-/** Functions of `loop/` that the parts below it call. */
+/** The calls that go upwards within this layer. Only `turns.ts`, `storage/` and `reads/` make them. */
 export interface Loop {
   /** Runs a turn now. */
   readonly runTurn: () => void;
   /** Continues what has waited for a storage request. */
   readonly handleDurable: (request: StorageRequest) => void;
-  /** Stops a replica, because an invariant is broken or its state machine failed. */
+  /** `stopPartition` of `failure.ts`, for the parts below that file. */
   readonly stopPartition: (partition: Partition, cause: unknown) => void;
 }
 

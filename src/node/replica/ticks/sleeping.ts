@@ -8,8 +8,7 @@ import { hasReady, type Raft, restartElectionTimer } from '../../../raft/raft.ts
 import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import { isRunning } from '../state/partition.ts';
+import { isRunning, type Partition } from '../state/partition.ts';
 import type { Notice, PulseExchange, Sleep } from '../state/ticks/quiet.ts';
 import { guard, watch } from '../turns.ts';
 
