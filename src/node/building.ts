@@ -1,4 +1,5 @@
-// Builds the layers of a node from what its store has, and connects them. It records the start in the store; nothing runs yet.
+// Builds the layers of a node from the contents of its store, and connects them. The start is
+// recorded in the store, but nothing runs yet.
 
 import { must } from '../base/assert.ts';
 import { utf8Bytes } from '../base/bytes.ts';

@@ -62,7 +62,7 @@ function isReady(host: Host): boolean {
   return [...host.replicas.partitions.values()].every(({ stopped }) => stopped === undefined);
 }
 
-/** The calls of a node that listens before it has a cluster. @param joined undefined until it has one */
+/** The calls of a node that listens before it has a cluster; `joined` is undefined until then. */
 export function callsOnceJoined(
   { nodeId, entryBytesMax }: NodeSettings,
   joined: () => NodeCalls | undefined,

@@ -1,5 +1,5 @@
-// Closes a node: it accepts no new work, transfers its leaderships, finishes accepted writes within a time limit,
-// answers the remaining callers, and releases its resources.
+// Closes a node: it accepts no new work, transfers its leaderships, finishes accepted writes within
+// a time limit, answers the remaining callers, and closes its adapters.
 
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
@@ -17,9 +17,7 @@ import { drainWriter, dropQueuedRequests } from './replica/storage/writer.ts';
 import { leaveProviders } from './services/metrics/open-telemetry.ts';
 import { enterState } from './shared/lifecycle.ts';
 
-/**
- * Time limit of each step: accepted writes, running state machines, the disk, and closing the store.
- */
+/** The time limit of each step: accepted writes, state machines, the disk, closing the store. */
 const drainMsMax = 2_000;
 
 /** Idempotent: further calls wait for the first one. */
@@ -29,7 +27,7 @@ export function closeHost(host: Host): Promise<void> {
 }
 
 async function close(host: Host): Promise<void> {
-  // Splits may add some meanwhile.
+  // Splits may add partitions while the node closes.
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
   if (host.node.state !== 'failed') {
     enterState(host.node, 'closing');
@@ -65,19 +63,17 @@ async function close(host: Host): Promise<void> {
     details: { nodeId: host.settings.nodeId },
     mayHaveCommitted: false,
   });
-  // A node that has stopped stays silent, although calls of its peers have been answered since.
+  // A failed node stays silent, although it has answered calls of its peers since the failure.
   if (host.node.failure !== undefined) host.peers.outbox.clear();
   for (const partition of partitions()) failCallers(host.replicas, partition, closed, unwritten);
   failCalls(host.peers);
   endPauses(host.peers);
   enterState(host.node, 'closed');
   dropQueuedRequests(host.replicas);
-  await release(host);
+  await closeAdapters(host);
 }
 
-/**
- * Ends transfers, which resume after the next start, and abandons snapshots that are being written.
- */
+/** Ends transfers, which resume after the next start, and abandons unfinished snapshots. */
 async function endSnapshots(host: Host): Promise<void> {
   endSnapshotSends(host.replicas);
   endSnapshotServes(host.replicas);
@@ -88,8 +84,8 @@ async function endSnapshots(host: Host): Promise<void> {
   await Promise.allSettled([...host.replicas.snapshots.work, ...receiving]);
 }
 
-/** Closes all three, even if one fails. @throws the first error */
-async function release(host: Host): Promise<void> {
+/** Closes discovery, transport and store, even if one of them fails. @throws the first error */
+async function closeAdapters(host: Host): Promise<void> {
   const outcomes = await Promise.allSettled([
     closeOf(host.discovery),
     closeOf(host.peers.transport),
@@ -111,9 +107,7 @@ async function closeStore(host: Host): Promise<void> {
   );
 }
 
-/**
- * Waits for `work`, at most `drainMsMax`. @returns whether it finished in time. @throws the error of `work`
- */
+/** Waits at most `drainMsMax` for `work`, and throws its error. @returns whether it finished */
 async function within(host: Host, work: Promise<void>): Promise<boolean> {
   let timer: Timer | undefined;
   const isOver = new Promise<boolean>((resolve) => {

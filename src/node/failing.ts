@@ -6,9 +6,7 @@ import { failCalls } from './peers/calls.ts';
 import { failCallers } from './replica/failure.ts';
 import { enterState } from './shared/lifecycle.ts';
 
-/**
- * Stops the node: its callers get an error, and it stops sending, so that other nodes take over.
- */
+/** Stops the node: its callers get an error, and it stops sending, so that others take over. */
 export function failNode(host: Host, error: KommanderError): void {
   if (host.node.state === 'failed' || host.node.state === 'closed') return;
   enterState(host.node, 'failed', error);
@@ -32,10 +30,7 @@ export function failNode(host: Host, error: KommanderError): void {
   });
 }
 
-/**
- * Handles an empty data directory that the cluster does not know: callers get an error, and the node waits to be
- * readmitted.
- */
+/** The cluster does not know this empty directory: callers fail until the node is readmitted. */
 export function refuseNode(host: Host, error: KommanderError): void {
   if (host.node.state !== 'forming') return;
   enterState(host.node, 'refused', error);

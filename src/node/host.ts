@@ -15,7 +15,7 @@ export interface Host extends Shared {
   readonly services: Services;
   readonly discovery: Discovery;
   stopTimer: () => void;
-  /** Keeps the process alive until it is cancelled. */
+  /** Keeps the process alive until the timer is cancelled. */
   readonly processHold: Timer | undefined;
   /** The running or finished `close`. */
   closing: Promise<void> | undefined;

@@ -40,7 +40,6 @@ import { handlePulse } from './replica/ticks/pulses.ts';
 import { noteCandidate } from './replica/ticks/sleeping.ts';
 import { markIfWorking, stepPartition } from './replica/turns.ts';
 
-/** Processes a frame. */
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
   if (host.node.state === 'closed' || host.node.state === 'failed') return;
   noteFrameTime(host.control, from, frame);
@@ -157,15 +156,13 @@ function receiveMessage(
   markIfWorking(host.replicas, partition);
 }
 
-/** Whether the store has room for what the message leads to. Raft repeats dropped messages. */
+/** Whether the store has room for what the message would write. Raft repeats dropped messages. */
 function canTake(host: Host, partition: Partition, message: PeerMessage): boolean {
   if (isQueueFull(host.replicas, partition)) return false;
   return !isDiskFull(host.replicas) || !needsStorage(message);
 }
 
-/**
- * Entries, snapshots and votes must become durable, which a full disk prevents. Heartbeats and reads continue.
- */
+/** Entries, snapshots and votes must become durable. Heartbeats and reads pass on a full disk. */
 function needsStorage({ type }: PeerMessage): boolean {
   switch (type) {
     case 'appendEntries':
@@ -185,7 +182,8 @@ function needsStorage({ type }: PeerMessage): boolean {
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
   if (host.node.state === 'closing') return;
   const endpoint = host.peers.table.get(peer)?.endpoint;
-  // The refusal goes by the id, which another cluster may share. The peer's record tells which one was recovered.
+  // A refusal names only the cluster id, which another cluster may share. The peer's genesis record
+  // tells which cluster was recovered.
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = host.settings;

@@ -66,7 +66,7 @@ import { warnOfCheckpointOptions } from './shared/unknown-options.ts';
 import { type Wait, waited } from './shared/wait.ts';
 import { statusOf } from './status.ts';
 
-/** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
+/** The default timeout of `setMembers`. New replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;
 
 /** Opens a node in this thread. The public function is in `worker/open.ts`. */
@@ -89,7 +89,7 @@ export function nodeOf(host: Host): KommanderNode {
       third?: WriteArguments[2],
     ) => {
       const probe = writeProbe(host);
-      // Not `rejecting`: its closure would cost every write.
+      // This avoids `rejecting`, whose closure would cost every write an allocation.
       try {
         const write = checkedWrite(host.replicas, first, second, third);
         write.trace = probe.trace;
@@ -272,7 +272,7 @@ function waiting<Result>(
   });
 }
 
-/** Turns an exception into a rejection, without the second promise that an `async` function would cost every write. */
+/** Turns an exception into a rejection. An `async` function would cost a second promise. */
 function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return call();
@@ -285,7 +285,7 @@ function rejection(error: unknown): Promise<never> {
   return Promise.reject(asError(error));
 }
 
-/** The partition that a caller has named, for `key` if there is one. @throws UNKNOWN_PARTITION, PARTITION_MOVED */
+/** The named partition, which must own any `key`. @throws UNKNOWN_PARTITION, PARTITION_MOVED */
 function namedPartition(
   host: Host,
   partitionId: PartitionId,

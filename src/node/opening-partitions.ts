@@ -1,4 +1,5 @@
-// Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
+// Opens the partitions of a node with their state machines: the stored partitions at the start, and
+// new partitions while the node runs.
 
 import { invalidOption } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
@@ -39,7 +40,7 @@ export function openStored(
   return partition;
 }
 
-/** Opens a new partition. If the application gives it no state machine, only this replica stops. */
+/** Opens a new partition. If the application gives no state machine, only this replica stops. */
 export function openAdded(
   host: Host,
   stored: StoredPartition,
@@ -85,13 +86,13 @@ function openOne(
     machine,
     partitionCount: host.cluster.map.entries.size + 1,
     firstReadContext: host.node.nextRequestId,
-    // A generator takes 300 bytes.
+    // A generator of random numbers takes 300 bytes, so many partitions share one.
     random: isCrowded(host.replicas) ? host.random : seededRandom(host.random.below(0x7fff_ffff)),
     trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
   });
 }
 
-/** A partition's stored log, as its core sees it. A class, because closures would take ten times the memory. */
+/** A stored log as its core sees it. Closures would take ten times the memory of this class. */
 class StoredLog implements LogStorage, PageSource {
   readonly #host: Host;
   readonly #partitionId: PartitionId;
@@ -129,8 +130,8 @@ class StoredLog implements LogStorage, PageSource {
 }
 
 /**
- * For a whole log that a gap has moved up, and that no state can stand in for: the snapshot without a state which tells a
- * new replica where the entries begin.
+ * A snapshot without a state, which tells a new replica at which index the entries begin. It exists
+ * only if a gap has moved the whole log up, and the state machine takes no snapshots.
  */
 function beginningOf(host: Host, { id, machine, gaps, raft }: Partition): Snapshot | undefined {
   const { compactedIndex: index, compactedTerm: term } = raft.log;

@@ -1,5 +1,6 @@
-// Opens a node. It reads the store, and if that is empty, accepts the listed members or finds a cluster. It opens the
-// partitions and applies the entries that were already committed. Then it connects to its peers.
+// Opens a node. It reads the store, and if the store is empty, accepts the listed members or finds
+// a cluster. It opens the partitions, applies the entries that were already committed, and then
+// connects to its peers.
 
 import { invalidOption } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
@@ -85,7 +86,7 @@ export async function openHost(
   } catch (error) {
     // Turns and frames in progress check the state and stop.
     if (built !== undefined) enterState(built.node, 'closed');
-    await releaseAll([...opened]);
+    await closeAll([...opened]);
     processHold?.cancel();
     throw error;
   }
@@ -106,16 +107,12 @@ interface Closable {
   close(): Promise<void>;
 }
 
-/**
- * Closes what was opened. Errors are ignored here: the caller gets the one that ended the opening.
- */
-async function releaseAll(opened: readonly Closable[]): Promise<void> {
+/** Closes what was opened. It ignores errors: the caller gets the one that ended the opening. */
+async function closeAll(opened: readonly Closable[]): Promise<void> {
   await Promise.allSettled(opened.map(async (part) => part.close()));
 }
 
-/**
- * Space in a frame for everything but the data: types, timestamps, lengths and the frame's own fields.
- */
+/** Room in a frame for all but the data: types, timestamps, lengths and the frame's own fields. */
 const frameOverheadBytes = 65_536;
 
 /** Checks that an append fits into a frame. Otherwise it would be dropped on every attempt. */

@@ -1,5 +1,6 @@
-// A restore or recovery cannot see the stores that state machines keep themselves. One that is ahead of its new log has
-// entries that the cluster has lost, so the node refuses it at the start.
+// A state machine may keep a store of its own, which a restore or recovery cannot see. If such a
+// store is ahead of the new log, it has applied entries that the cluster has lost, so the node
+// refuses to start with it.
 
 import { KommanderError } from '../base/errors.ts';
 import type { Host } from './host.ts';
@@ -11,7 +12,8 @@ import { recoveredFrom } from './shared/formats/genesis-record.ts';
 /** @throws APPLY_FAILED */
 export function checkOwnStores(host: Host): void {
   if (host.cluster.genesis.origin === undefined) return;
-  // A node that has lost its log since then may keep its stores: the cluster has their entries.
+  // A node that has lost its log since the restore may keep its stores, because the cluster has
+  // their entries.
   const isFirst = ownReplicaId(host.peers) <= host.cluster.genesis.record.members.length;
   if (!isFirst || partitionOf(host.replicas, 0).raft.currentTerm === 0) return;
   for (const {
@@ -24,7 +26,8 @@ export function checkOwnStores(host: Host): void {
     const index = applying.machineIndex;
     if (recoveredFrom(host.cluster.genesis) === undefined && storedIndex(gaps, index) !== undefined)
       continue;
-    // A recovery puts empty entries after the gap for those that it has left out, and that such a store may have passed.
+    // After the gap, a recovery writes an empty entry for each entry that it has left out. The
+    // state machine's store may have passed those entries.
     const { afterIndex = 0, throughIndex = 0 } = gaps.at(-1) ?? {};
     const place = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
     if (place <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0)) continue;

@@ -1,5 +1,5 @@
-// Opens the transport and the discovery, and leads what they report to the node. A node that joins a cluster needs both
-// before it has partitions, so they may be open before the host exists.
+// Opens the transport and the discovery, and passes their reports to the node. A node that joins a
+// cluster needs both before it has partitions, so they may be open before the host exists.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isWildcardEndpoint } from '../base/endpoint.ts';
@@ -43,7 +43,7 @@ export interface Presence {
   readonly identity: NodeIdentity;
   /** The last report of discovery. */
   discovered: readonly DiscoveredNode[];
-  /** Set from the start of a join on; the transport and the discovery are open then. */
+  /** Set when a join begins, at which time the transport and the discovery are open. */
   newcomer: Newcomer | undefined;
   host: Host | undefined;
   calls: NodeCalls | undefined;
@@ -97,7 +97,7 @@ export async function enterCluster(
   return findCluster(presence.newcomer, () => presence.discovered.map((node) => node.endpoint));
 }
 
-/** Makes the host reachable, and connects it to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
+/** Connects the host to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
 export async function attachHost(
   presence: Presence,
   host: Host,
@@ -158,7 +158,7 @@ function requestIn(bytes: Uint8Array): DirectRequest {
   }
 }
 
-/** After the transport, because it announces the endpoint. It may report nodes while it opens. */
+/** Opens discovery, which announces the transport's endpoint and may report nodes at once. */
 async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
   const { nodeId, clock, logger: observer } = presence.settings;
   const self = { nodeId, endpoint, startId: presence.identity.startId };

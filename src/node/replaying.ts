@@ -1,4 +1,5 @@
-// Brings the state machines of a starting node to the state that its store has: the snapshots, then the committed entries.
+// Brings the state machines of a starting node up to date with its store: first the snapshots, then
+// the committed entries.
 
 import { isKommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -12,7 +13,7 @@ import type { Partition } from './replica/state/partition.ts';
 import { markDirty } from './replica/turns.ts';
 import { isBorrowed, type SnapshotDescriptor } from './shared/formats/snapshot-descriptor.ts';
 
-/** Partitions whose first entries are read together: one after the other, most of the time would be waiting. */
+/** How many partitions read their first entries together. One by one, they would mostly wait. */
 const readAheadCount = 64;
 
 /** Restores every state machine from its snapshot and the committed entries after it. */
@@ -21,7 +22,8 @@ export async function restoreAll(host: Host): Promise<void> {
   const bases = [...host.replicas.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
-  // The split that gives it its state may be applied long before its turn.
+  // A partition that gets its state from a split must wait, because the split may be applied long
+  // before that partition's turn.
   const endHolds = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
     const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
@@ -46,10 +48,10 @@ export async function restoreAll(host: Host): Promise<void> {
     const early = isCrowded(host.replicas) ? group.filter(isSmall) : [];
     if (isCrowded(host.replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
     const restoring = early.map(([each]) => begin(each));
-    // Nothing still runs when a failure is reported.
+    // All restores end before a failure is reported.
     await Promise.allSettled(restoring);
     await Promise.all(restoring);
-    // Entries are applied in the order of the partitions, since a split gives a later one its state.
+    // Partitions apply their entries in order, since a split gives a later partition its state.
     for (const [each] of group) await restore(each);
   }
   host.replicas.ranges.restoreNow = undefined;
@@ -63,14 +65,14 @@ type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
 const smallSnapshotBytesMax = 65_536;
 
 function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
-  // Stores of the application's own may share one connection.
+  // State machines with stores of their own may share one connection.
   if (id === 0 || machine?.appliedIndex !== undefined) return false;
   return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
 }
 
 async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Promise<void> {
   host.events.emit('restoreStarted', { partitionId: partition.id });
-  // A split that was applied again has just given it a state, which it restores by itself.
+  // A replayed split has just given this partition a state, and restores that state itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
   if (!isSeeded) await restoreBase(host.replicas, partition, partition.storage.durableBase);
 }
@@ -88,11 +90,9 @@ function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
   return pages.readAhead(log.appliedIndex + 1, Math.min(log.commitIndex + 1, log.tailFirstIndex));
 }
 
-/**
- * Restores one partition at a time: this reads the store sequentially and limits the memory in use.
- */
+/** Restores one partition at a time, which reads the store sequentially and limits the memory. */
 function restored(host: Host, partition: Partition): Promise<void> {
-  // It stopped while other partitions were being restored.
+  // The replica has stopped while other partitions were being restored.
   if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
   return new Promise((resolve, reject) => {
     const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {

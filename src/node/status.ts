@@ -65,7 +65,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
   };
 }
 
-/** Any other node has the first members, or the last that it has heard of. */
+/** A node without a replica, or a refused node, knows only the first or outdated members. */
 function knowsMembers(host: Host, partition: Partition): boolean {
   return hasReplica(partition) && host.node.state !== 'refused';
 }

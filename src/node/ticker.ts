@@ -20,7 +20,7 @@ import { followProviders } from './services/metrics/open-telemetry.ts';
 import { nowMs } from './shared/context.ts';
 import { noteDuration, renewSamplers } from './shared/telemetry/probes.ts';
 
-/** From this lateness on, in ticks, waiting input is processed before the tick. */
+/** If the timer is late by this many ticks, waiting input is processed before the tick. */
 const lateTicks = 2;
 
 /** Starts the timer, which runs until `host.stopTimer` is called. */

@@ -1,7 +1,7 @@
-// Wraps the adapters that users supply, whose methods may throw or reject unexpectedly, so that the host need not
-// handle that. A frame that caused an exception counts as lost. An exception of the store counts as a failed
-// operation, which stops the replica or the node. A failing clock is replaced by the system's clock. State machines,
-// discovery and listeners are guarded where they are called.
+// Wraps the adapters that users supply, whose methods may throw or reject unexpectedly. A frame
+// that caused an exception counts as lost. An exception of the store counts as a failed operation,
+// which stops the replica or the node. A failing clock is replaced by the system's clock. State
+// machines, discovery and listeners are guarded where they are called.
 
 import { AssertionError, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -14,7 +14,7 @@ import type { Transport } from '../../ports/transport.ts';
 import { noWalStats, type Wal } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
 
-/** Logs the first failure of each method of an adapter, and again the first one after a success. */
+/** Logs the first failure of each method of an adapter, and the first failure after a success. */
 function reporter(
   observe: Observer,
   adapter: 'transport' | 'clock' | 'wal',
@@ -151,9 +151,7 @@ async function ofStore<Result>(call: () => Promise<Result>): Promise<Result> {
   }
 }
 
-/**
- * Falls back to the system's clock when `clock` fails: without time, no caller would get an answer.
- */
+/** Falls back to the system's clock if `clock` fails: without time, no caller gets an answer. */
 export function guardedClock(clock: Clock, observe: Observer): Clock {
   if (clock === systemClock) return clock;
   const { failed, worked } = reporter(observe, 'clock');

@@ -8,9 +8,7 @@ import type { WaitLimits } from './wait.ts';
 
 export const noOptions = {};
 
-/**
- * Checks options from JavaScript callers. As in `fetch`, null means none. @throws INVALID_ARGUMENT
- */
+/** Checks options from JavaScript. As in `fetch`, null means none. @throws INVALID_ARGUMENT */
 export function checkedOptions<Options extends ReplicateOptions>(
   given: Options | null | undefined,
 ): Partial<Options> {

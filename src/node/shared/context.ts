@@ -1,4 +1,5 @@
-// What every layer of a node has: the settings, clocks, log and meters, the stage of its life, and what it knows of its cluster.
+// What every layer of a node has: the settings, clocks, logger and meters, the node's lifecycle,
+// and what the node knows of its cluster.
 
 import type { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
@@ -13,7 +14,7 @@ import type { NodeSettings } from './options.ts';
 import type { Telemetry } from './state/telemetry.ts';
 import type { Timekeeping } from './time/state.ts';
 
-/** The newest committed tables of the cluster that this node knows. The layer `control` adopts them. */
+/** The newest committed tables of the cluster that this node knows. `control` adopts them. */
 export interface Cluster {
   readonly genesis: Genesis;
   /** @owner control/gossip */
@@ -22,7 +23,7 @@ export interface Cluster {
   map: PartitionMap;
 }
 
-/** The context of each layer extends this one. Its fields never change, so all contexts refer to the same objects. */
+/** Every layer's context extends this one. No field is reassigned, so all share these objects. */
 export interface Shared {
   readonly settings: NodeSettings;
   readonly node: Lifecycle;
@@ -51,7 +52,7 @@ export function retryAtMs(shared: Shared): number {
   return nowMs(shared) + retryElectionTimeouts * shared.settings.electionMs;
 }
 
-/** Whether the node has stopped or is past its last write. */
+/** Whether the node has stopped, or has finished its last write while closing. */
 export function isHostStopped(shared: Shared): boolean {
   return shared.node.isDrained || shared.node.state === 'failed' || shared.node.state === 'closed';
 }

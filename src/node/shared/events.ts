@@ -1,5 +1,5 @@
-// The event listeners of a node. They are called after the fact, one after the other. If one throws or rejects, this
-// is logged and does not affect the node or the other listeners.
+// The event listeners of a node. They are called after the fact, one after the other. The error of
+// a listener is logged, and affects neither the node nor the other listeners.
 
 import { watch } from '../../base/thenables.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -27,7 +27,7 @@ export const eventNames: ReadonlySet<string> = new Set<keyof NodeEvents>([
 export interface EventHub {
   readonly on: <Name extends keyof NodeEvents>(name: Name, listener: Listener<Name>) => void;
   readonly off: <Name extends keyof NodeEvents>(name: Name, listener: Listener<Name>) => void;
-  /** Whether the event has listeners; if not, it need not be created. */
+  /** Whether the event has listeners. If it has none, its data need not be created. */
   has(name: keyof NodeEvents): boolean;
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
 }

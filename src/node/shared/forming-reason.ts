@@ -1,4 +1,5 @@
-// Says whom a node waits for before its cluster has formed. "No leader" would mislead: a majority is not enough to form one.
+// Says which members a node waits for before its cluster has formed. "No leader" would mislead,
+// because a majority is not enough to form a cluster.
 
 import { listed } from '../../base/wording.ts';
 import type { Shared } from './context.ts';

@@ -11,14 +11,14 @@ export interface Lifecycle {
   state: NodeState;
   /** The reason for the states `refused` and `failed`. */
   failure: KommanderError | undefined;
-  /** The node is starting, and applies what its store has. It has no timer and no peers yet. */
+  /** The node is starting, and applies its stored entries. It has no timer and no peers yet. */
   isReplaying: boolean;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;
   readonly incarnation: number;
-  /** Drawn anew at every start. It distinguishes two processes that use copies of one directory. */
+  /** Random for each start. It tells apart two processes that use copies of one directory. */
   readonly startId: string;
-  /** A mark above those of all earlier starts (`time/marks.ts`). */
+  /** A mark above the marks of all earlier starts (`time/marks.ts`). */
   readonly startedAt: Timestamp;
   /** Starts at `startedAt`, so that the numbers of earlier starts are not used again. */
   nextRequestId: number;
@@ -28,7 +28,7 @@ export interface Lifecycle {
   timerLatenessMsMax: number;
 }
 
-/** The states that may follow each one. A node whose start fails is closed at once. */
+/** The states that may follow each state. A node whose start fails is closed at once. */
 const nextStates: Readonly<Record<NodeState, readonly NodeState[]>> = {
   forming: ['running', 'refused', 'closing', 'failed', 'closed'],
   refused: ['running', 'closing', 'failed', 'closed'],
@@ -54,7 +54,7 @@ export function newLifecycle(
   };
 }
 
-/** @param failure the reason for `refused` and `failed`. A node that closes keeps the one that it had */
+/** @param failure the reason for `refused` and `failed`; closing keeps an earlier reason */
 export function enterState(node: Lifecycle, state: NodeState, failure?: KommanderError): void {
   assert(nextStates[node.state].includes(state), `a ${node.state} node can become ${state}`);
   node.state = state;

@@ -50,9 +50,9 @@ type CheckedOptions = WithDefaults<
 export interface NodeSettings
   extends Omit<CheckedOptions, 'members' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'> {
   readonly members: FirstMembers | undefined;
-  /** Where to look for a cluster, besides discovery. Undefined without `join` and `bootstrapExpect`. */
+  /** Where to find a cluster besides discovery. Set only with `join` or `bootstrapExpect`. */
   readonly join: readonly Endpoint[] | undefined;
-  /** Whether an existing cluster must have `partitions` partitions. Otherwise the node takes the cluster's number. */
+  /** Whether the cluster must have `partitions` partitions. If not, the node takes its number. */
   readonly requiresPartitions: boolean;
   /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
   readonly electionMs: number;
@@ -238,9 +238,7 @@ export function checkMembers(members: NonNullable<NodeOptions['members']>): Firs
   return checked;
 }
 
-/**
- * The first members according to a discovery with a fixed list; empty for other discoveries. @throws INVALID_OPTION
- */
+/** The first members by a discovery with a fixed list; else empty. @throws INVALID_OPTION */
 export function checkFixedNodes({ fixedNodes }: Discovery): FirstMembers {
   return fixedNodes === undefined ? new Map() : checkMembers(fixedNodes);
 }

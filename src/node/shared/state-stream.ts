@@ -17,7 +17,7 @@ export interface StateStream {
 }
 
 /**
- * Takes the first piece. A generator runs no code before that, so the state it captures is that of this moment.
+ * Takes the first piece. A generator runs no code before that, so it captures the state now.
  *
  * @throws StateStreamError
  */
@@ -35,7 +35,7 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
   }
 }
 
-/** Takes the pieces of a state. */
+/** Receives the pieces of a state. */
 export type StateSink = Pick<SnapshotWriter, 'append'>;
 
 /** A checksum or digest of this many bytes takes a few milliseconds. */
@@ -116,7 +116,8 @@ export interface StoredData extends SnapshotData {
 /**
  * The bytes of `reader` from `offset` on.
  *
- * @param beforePiece is awaited with the number of bytes that were read so far; its error counts as one of reading
+ * @param beforePiece is awaited with the number of bytes read so far; its error counts as a read
+ * error
  */
 export function storedData(
   reader: SnapshotReader,
@@ -168,5 +169,4 @@ export async function joined(
   return bytes;
 }
 
-/** Size of one piece in bytes. */
 export const pieceBytesMax = 262_144;

@@ -30,7 +30,7 @@ export const warnedNamesMax = 64;
 
 interface Warnings {
   readonly observe: Observer;
-  /** One key for each warning that was logged. A bare name is no misspelling, and needs no second look. */
+  /** One key for each logged warning. A bare name here was no misspelling, and passes at once. */
   readonly warnedOptions: Set<string>;
 }
 

@@ -6,13 +6,13 @@ import type { WaitOptions } from './calls.ts';
 
 /** Where the replicas of a partition should be. */
 export interface PlacementOptions {
-  /** Its number of voters, 1 … 1_024, or 0 for all nodes. Default: that of the cluster. */
+  /** The number of voters, 1 … 1_024, or 0 for all nodes. Default: the cluster's factor. */
   readonly replicationFactor?: number;
-  /** Only nodes with all of these labels hold it. Default: none. */
+  /** Only nodes that have all of these labels get a replica. Default: none. */
   readonly labels?: readonly string[];
 }
 
-/** The settings of the whole cluster. What is omitted stays as it is. */
+/** The settings of the whole cluster. An omitted setting keeps its value. */
 export interface BalanceSettings {
   /** Voters of each partition, 1 … 1_024, or 0 for all nodes. */
   readonly replicationFactor?: number;
@@ -37,30 +37,30 @@ export interface NodeLoad {
   readonly state: 'healthy' | 'slow' | 'unreachable' | 'joining' | 'leaving';
   readonly replicas: number;
   readonly leaders: number;
-  /** Of the partitions that it leads. */
+  /** The load of the partitions that the node leads. */
   readonly writesPerSecond: number;
   readonly bytesPerSecond: number;
 }
 
 export interface BalanceReport {
-  /** `off`: it was never switched on. `moving`: also while it waits for a leader, a join, a split or a merge. */
+  /** `off` if never switched on. `moving` includes waiting for a leader, join, split or merge. */
   readonly state: 'off' | 'paused' | 'moving' | 'balanced';
-  /** 0: all nodes. */
+  /** 0 means that every node has a replica of every partition. */
   readonly replicationFactor: number;
   readonly nodes: readonly NodeLoad[];
   /** The last steps of the present leader of partition 0, oldest first. */
   readonly recent: readonly BalanceStep[];
-  /** The next steps, as far as they are known now; when it is off or paused, those that it would make. */
+  /** The next steps as far as they are known; when off or paused, the steps it would make. */
   readonly next: readonly BalanceStep[];
-  /** What it cannot put right, and why. */
+  /** What the balancer cannot put right, and why. */
   readonly problems: readonly string[];
 }
 
-/** Any node takes these calls. They throw what changes of the partition map throw. */
+/** Any node accepts these calls. They throw the same errors as changes of the partition map. */
 export interface BalanceMethods {
   /**
-   * Replaces the placement of one partition. Resolves when that is committed; the balancer then moves the replicas. With
-   * `plan`, it is only checked.
+   * Replaces the placement of one partition. Resolves when the placement is committed; the balancer
+   * then moves the replicas. With `plan`, the placement is only checked.
    *
    * @throws PARTITION_REFUSED too few nodes have the labels
    */

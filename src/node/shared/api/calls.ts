@@ -9,13 +9,11 @@ export interface CommitResult {
   readonly index: LogIndex;
   readonly term: Term;
   readonly timestamp: Timestamp;
-  /**
-   * What `apply` returned for the entry on this node. For a list of entries: an array with one result per entry.
-   */
+  /** What `apply` returned on this node. For a list of entries, an array of one result each. */
   readonly result: unknown;
-  /** For a write with a session: an earlier attempt took effect, and these are its position and its result. */
+  /** True if an earlier attempt of this write took effect. Position and result are its own. */
   readonly repeated?: boolean;
-  /** With `autoCommit: false`: what `commit` and `rollback` take, on any node. There is no result yet. */
+  /** With `autoCommit: false`, the ticket for `commit` or `rollback`. There is no result yet. */
   readonly ticket?: string;
 }
 
@@ -31,35 +29,38 @@ export interface WaitOptions {
 }
 
 export interface ReplicateOptions extends WaitOptions {
-  /**
-   * If this node is not the leader: forward the write to it (true, the default), or fail with NOT_LEADER.
-   */
+  /** Whether a follower forwards the write to the leader (default), or fails with NOT_LEADER. */
   readonly forward?: boolean;
   /**
-   * Fails with PARTITION_MOVED unless the partition owns this key. Without it, the call counts as routed by this node's
-   * present map, which is right only if `partitionOf` was asked just before, with no `await` between.
+   * The call fails with PARTITION_MOVED unless the partition owns this key. Without a key, the node
+   * assumes that the caller chose the partition by the node's present map. That holds only if
+   * `partitionOf` was called just before, with no `await` in between.
    */
   readonly key?: string | Uint8Array;
 }
 
 export interface WriteOptions extends ReplicateOptions {
   /**
-   * Repeats the write until its outcome is known. It takes effect at most once, and a list of entries as a whole. `timeoutMs`
-   * is then for all attempts, and six times `proposalTimeoutMs` by default. Concurrent writes may change their order.
+   * Repeats the write until its outcome is known. The write takes effect at most once, and a list
+   * of entries as a whole. `timeoutMs` then covers all attempts, and defaults to six times
+   * `proposalTimeoutMs`. Concurrent writes may take effect in another order.
    */
   readonly retry?: boolean;
   /**
-   * 1 to 255 bytes that name this write. As `retry`, and other calls with this key, on any node, get the first result for
-   * at least `sessionMs`.
+   * 1 to 255 bytes that name this write. Implies `retry`. For at least `sessionMs`, another call
+   * with this key, on any node, gets the result of the first call.
    */
   readonly idempotencyKey?: string;
-  /** Lets one key serve many writes, one after the other: each has a higher number (default 0). */
+  /** Lets one key serve many writes in turn, each with a higher number. Default: 0. */
   readonly sequence?: number;
-  /** With false, the entries are replicated as with `retry`, but take effect only when their ticket is committed. */
+  /** If false, the entries are replicated as with `retry`, but wait for `commit` of the ticket. */
   readonly autoCommit?: boolean;
   /** Milliseconds until an open ticket is rolled back, 1 … 604_800_000 (default 60_000). */
   readonly ticketMs?: number;
-  /** The write adds no data, as a delete does, so it is taken although memory is full. Default: the state machine decides. */
+  /**
+   * Declares that the write adds no data, like a delete, so that it is accepted while memory is
+   * full. Default: the state machine decides.
+   */
   readonly frees?: boolean;
 }
 
@@ -75,7 +76,7 @@ export interface ReadOptions extends WaitOptions {
    * `local`: the read sees what this node has applied so far.
    */
   readonly consistency?: Consistency;
-  /** Milliseconds, 0 … 2^31 - 1. Required with `bounded`, and refused with the others. */
+  /** Milliseconds, 0 … 2^31 - 1. Required with `bounded`, and refused with any other level. */
   readonly maxStalenessMs?: number | undefined;
   /** As in `replicate`. */
   readonly forward?: boolean;

@@ -1,6 +1,6 @@
 // The causes that a finding can name. docs/reference/findings.md describes each.
 
-/** In the order in which findings are listed. */
+/** The causes, in the order in which findings are listed. */
 export const findingCauses = [
   // Causes of outages, then their consequences.
   'node-failed',
@@ -30,7 +30,7 @@ export const findingCauses = [
   'writes-waiting',
   'range-change-stuck',
   'replica-lagging',
-  // What stops no write yet.
+  // Problems that do not stop any write yet.
   'apply-bug',
   'digest-failed',
   'clock-off',

@@ -7,16 +7,17 @@ import type { WaitOptions } from './calls.ts';
 
 export interface ComparisonMethods {
   /**
-   * Compares the states of all replicas at one index, in one partition or in all. Any node takes the call. It writes nothing;
-   * the entries of a partition wait while its replicas compute their digests. `timeoutMs` is for each partition, and
-   * 120_000 by default.
+   * Compares the states of all replicas at one index, in one partition or in all. Any node accepts
+   * the call, which writes nothing. While the replicas of a partition compute their digests, they
+   * apply no entries. `timeoutMs` applies to each partition, and defaults to 120_000.
    *
    * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT, ABORTED, NODE_CLOSED
    */
   verify(partitionId?: PartitionId, options?: WaitOptions): Promise<Verification>;
   /**
-   * Replaces the state of one replica by that of another, then compares all. What only the replaced state had is lost. The
-   * replica keeps its log and its vote. Any node takes the call. `timeoutMs` is 600_000 by default.
+   * Replaces the state of one replica by the state of another, then compares all replicas. Data
+   * that only the replaced state had is lost. The replica keeps its log and its vote. Any node
+   * accepts the call. `timeoutMs` defaults to 600_000.
    *
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED, UPGRADE_NEEDED nothing was changed
    * @throws PARTITION_BUSY, PARTITION_MOVED, PEER_UNAVAILABLE, DISK_FULL, ABORTED call again
@@ -48,16 +49,16 @@ export interface Verdict {
   readonly partitionId: PartitionId;
   /** 0 if no comparison took place. */
   readonly index: LogIndex;
-  /** The nodes that were compared. Those with equal states form a group; the largest group comes first. */
+  /** The compared nodes, in groups with equal states. The largest group comes first. */
   readonly groups: readonly (readonly NodeId[])[];
-  /** For states that differ: the last index at which they were found equal, if that was since their nodes started. */
+  /** If states differ: the last index at which they were found equal since their nodes started. */
   readonly agreedIndex: LogIndex | undefined;
-  /** For typed states that differ: the first place at which the first two groups do, such as `$.orders[3].id`. */
+  /** If typed states differ: where the first two groups first differ, like `$.orders[3].id`. */
   readonly path: string | undefined;
 }
 
 export interface Comparison extends Verdict {
   readonly outcome: ComparisonOutcome;
-  /** The replicas that were not compared, and why. Without a node: no leader could be asked. */
+  /** The replicas that were not compared, and why. `nodeId` is undefined if no leader answered. */
   readonly skipped: readonly { readonly nodeId: NodeId | undefined; readonly reason: string }[];
 }

@@ -1,4 +1,5 @@
-// What a node says about the health of its cluster. All of it is plain JSON: the HTTP API passes it on, with null for undefined.
+// What a node says about the health of its cluster. All types are plain JSON: the HTTP API passes
+// them on, with null for undefined.
 
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../../ports/wal.ts';
@@ -8,7 +9,10 @@ import type { Verdict } from './comparison.ts';
 import type { MemoryStatus, StateSize } from './memory.ts';
 import type { MetersJson } from './metrics.ts';
 
-/** The methods of a node that tell what is wrong. They need no quorum, work on a refused or failed node, and wake no partition. */
+/**
+ * Methods that tell what is wrong. They need no quorum, work on a refused or failed node, and wake
+ * no partition.
+ */
 export interface DiagnosisMethods {
   /**
    * Asks all members for their reports, and names what is wrong, with evidence and a next step.
@@ -22,30 +26,37 @@ export interface DiagnosisMethods {
    * @throws NODE_CLOSED
    */
   overview(): Promise<ClusterOverview>;
-  /** The facts of this node, and what follows from them alone. It asks peers for their time in the background, for the next call. */
+  /**
+   * The facts of this node, and the findings that follow from these facts alone. In the background,
+   * the call asks peers for their time, which the next report uses.
+   */
   report(): NodeReport & { readonly findings: readonly Finding[] };
 }
 
-/** At most one of the two. Without either, the whole cluster is explained. */
+/** Give at most one of the two options. Without either, the whole cluster is explained. */
 export interface ExplainOptions {
   readonly partitionId?: PartitionId | undefined;
-  /** Stands for the partition that owns it. */
+  /** Explains the partition that owns this key. */
   readonly key?: string | Uint8Array | undefined;
 }
 
-/** One thing that is wrong, however many partitions it affects. The texts are for people, and may change. */
+/** One problem, however many partitions it affects. The texts are for people, and may change. */
 export interface Finding {
   readonly cause: FindingCause;
-  /** `critical`: a node or a partition does not work. `warning`: it works badly, or will stop. `info`: nothing has to be done. */
+  /**
+   * - `critical`: a node or a partition does not work.
+   * - `warning`: it works badly, or will stop working.
+   * - `info`: nothing has to be done.
+   */
   readonly severity: 'critical' | 'warning' | 'info';
   /** The node at fault, if the evidence points to one. */
   readonly nodeId?: NodeId;
-  /** The first 100 of the affected partitions, and the number of all. */
+  /** The first 100 affected partitions; `partitionCount` counts them all. */
   readonly partitionIds?: readonly PartitionId[];
   readonly partitionCount?: number;
   readonly summary: string;
   readonly evidence: readonly string[];
-  /** Commands stand between backticks. */
+  /** What to do. Commands are enclosed in backticks. */
   readonly nextStep: string;
 }
 
@@ -56,7 +67,7 @@ export interface Explanation {
   readonly reportedBy: readonly NodeId[];
   /** Outages, delays, then precautions. Causes come before their consequences. */
   readonly findings: readonly Finding[];
-  /** How many partitions are known to have a leader. Present if a running node was asked about all. */
+  /** How many partitions are known to have a leader, if a running node was asked about all. */
   readonly leaders?: { readonly knownCount: number; readonly partitionCount: number };
   /** Present if a partition or key was asked about. */
   readonly partition?: PartitionExplanation;
@@ -64,7 +75,7 @@ export interface Explanation {
 
 export interface PartitionExplanation {
   readonly partitionId: PartitionId;
-  /** Sentences, also for a healthy partition: who leads, what writes wait for, and what keeps the log. */
+  /** Who leads, what writes wait for, and what keeps the log, also for a healthy partition. */
   readonly answers: { readonly leader: string; readonly writes: string; readonly log: string };
   readonly replicas: readonly ReplicaReport[];
 }
@@ -88,27 +99,30 @@ export interface NodeOverview {
   readonly report: NodeReport | undefined;
   /** Why there is no report. */
   readonly absence: 'not-connected' | 'earlier-release' | 'no-answer' | undefined;
-  /** For how long the asked node has had no contact with it; 0 while it has. */
+  /** How long the asked node has had no contact with this member; 0 while there is contact. */
   readonly silentMs: number;
 }
 
-/** A partition as its leader reports it, or else its most advanced replica. Without any report it has no voters. */
+/**
+ * A partition as its leader reports it, or else as its most advanced replica does. It has no voters
+ * if no replica has reported.
+ */
 export interface PartitionOverview
   extends Pick<
     ReplicaReport,
     'partitionId' | 'leader' | 'term' | 'voters' | 'learners' | 'commitIndex' | 'isAsleep'
   > {
   /**
-   * The most committed entries that a replica lacks, and its node. The number is NaN without a report of the leader,
-   * and while that node has confirmed nothing to it.
+   * How many committed entries the slowest replica lacks, and that replica's node. The number is
+   * NaN if the leader has not reported, or that node has confirmed nothing to the leader.
    */
   readonly lagEntries: number;
   readonly laggingNode: NodeId | undefined;
   readonly logEntries: number;
   readonly bytesSinceCheckpoint: number;
-  /** About the bytes of a snapshot, on the replica where it is largest; undefined if none knows. */
+  /** The approximate size of the largest replica's snapshot; undefined if no replica knows. */
   readonly stateBytes?: number | undefined;
-  /** A `reason` of `LogKeeper`. */
+  /** Why the log is not shorter: a `reason` of `LogKeeper`. */
   readonly keptBy: string | undefined;
 }
 
@@ -125,23 +139,23 @@ export interface StateReport {
     readonly message: string;
   }[];
   readonly bugs: readonly BugReport[];
-  /** The last jump of the node's wall clock, if that was recently. */
+  /** The last jump of the node's wall clock, if it was recent. */
   readonly clockJump:
     | { readonly byMs: number; readonly isForward: boolean; readonly agoMs: number }
     | undefined;
 }
 
-/** The last bug of a typed machine's `apply` in one replica, if that was recently. */
+/** The last bug that a typed machine's `apply` has met in one replica, if it was recent. */
 export interface BugReport {
   readonly partitionId: PartitionId;
-  /** Since the node's start. */
+  /** The bugs of this replica since the node's start. */
   readonly count: number;
   readonly index: LogIndex;
   readonly message: string;
   readonly agoMs: number;
 }
 
-/** The facts of one node. Those of `StateReport` are missing if it runs an earlier release. */
+/** The facts of one node. An earlier release leaves out the fields of `StateReport`. */
 export interface NodeReport extends Partial<StateReport> {
   readonly nodeId: NodeId;
   readonly release: string;
@@ -157,18 +171,18 @@ export interface NodeReport extends Partial<StateReport> {
   readonly disk: {
     /** Undefined if the log store does not tell. */
     readonly space: DiskSpace | undefined;
-    /** For how long writes have been refused for lack of space. */
+    /** How long writes have been refused for lack of space. */
     readonly fullMs: number | undefined;
     /** The median time of the recent syncs; undefined if there were too few. */
     readonly syncMs: number | undefined;
-    /** The age of the running write. */
+    /** How long the present write to the disk has been running. */
     readonly busyMs: number;
   };
-  /** The last time that the event loop stood still for an election timeout, if that was recently. */
+  /** The last time that the event loop stood still for an election timeout, if it was recent. */
   readonly blocked:
     | { readonly forMs: number; readonly agoMs: number; readonly isByDisk: boolean }
     | undefined;
-  /** The one that it shows to its peers. */
+  /** The certificate that the node presents to its peers. */
   readonly certificate: { readonly file: string; readonly endsAtMs: number } | undefined;
   readonly connections: readonly ConnectionReport[];
   /** The members that were removed recently. */
@@ -181,13 +195,13 @@ export interface ConnectionReport {
   readonly peer: NodeId;
   readonly endpoint: Endpoint | undefined;
   readonly isConnected: boolean;
-  /** For how long the peer has been disconnected or silent; 0 while there is contact. */
+  /** How long the peer has been disconnected or silent; 0 while there is contact. */
   readonly silentMs: number;
   /** Why the last attempt to connect failed. */
   readonly failure: string | undefined;
-  /** Set if the peer has shown another data directory than the cluster knows. */
+  /** Set if the peer has presented a data directory that the cluster does not know. */
   readonly directory: 'empty' | 'other' | undefined;
-  /** How far the peer's clock is ahead, and by how much that may be wrong. Only the node that is asked compares clocks. */
+  /** How far the peer's clock is ahead, and the margin of error. Only the asked node measures. */
   readonly clock: { readonly aheadMs: number; readonly errorMs: number } | undefined;
 }
 
@@ -210,7 +224,7 @@ export interface ReplicaReport {
   readonly term: Term;
   readonly leader: NodeId | undefined;
   readonly voters: readonly NodeId[];
-  /** While the members change, a majority of these is needed too. */
+  /** During a change of members, the former voters. A majority of them is needed too. */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
   readonly lastIndex: LogIndex;
@@ -220,22 +234,22 @@ export interface ReplicaReport {
   /** Entries whose callers wait on this node. */
   readonly queuedProposals: number;
   readonly leaderlessMs: number;
-  /** How long entries wait to be committed, on a leader, and to be applied. */
+  /** How long entries wait to be committed (only on a leader), and to be applied. */
   readonly commitDelayMs: number;
   readonly applyDelayMs: number;
   /** On a leader: the replicas that have not stored its whole log. */
   readonly behind: readonly {
     readonly nodeId: NodeId;
-    /** 0 if it has confirmed nothing to this leader, whatever it has stored. */
+    /** 0 if the replica has confirmed nothing to this leader, whatever it has stored. */
     readonly matchIndex: LogIndex;
-    /** How long committed entries take to get there. */
+    /** How long committed entries take to reach the replica. */
     readonly delayMs: number;
     readonly needsSnapshot: boolean;
   }[];
   readonly log: {
     readonly entries: number;
     readonly bytesSinceCheckpoint: number;
-    /** Far longer than the options for checkpoints let it become. */
+    /** The log is far longer than the options for checkpoints should allow. */
     readonly isLong: boolean;
     /** A `reason` of `LogKeeper`, and the owner of the hold or the slowest node. */
     readonly keptBy: string;

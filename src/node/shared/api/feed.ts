@@ -11,8 +11,9 @@ export type FeedEntry = Omit<CommittedEntry, 'restored'>;
 /** The place in a partition's log at which the keys of `range` go from `sourceId` to `targetId`. */
 export interface KeyMove {
   /**
-   * `split`: in the source; the target's log begins at `index + 1`. `seal`: the end of the source of a merge. `merge`: in the
-   * target; later entries may be for these keys.
+   * - `split` occurs in the source's log. The target's log begins at `index + 1`.
+   * - `seal` is the last entry of the source of a merge.
+   * - `merge` occurs in the target's log, whose later entries may be for these keys.
    */
   readonly kind: 'split' | 'seal' | 'merge';
   readonly partitionId: PartitionId;
@@ -20,7 +21,7 @@ export interface KeyMove {
   readonly sourceId: PartitionId;
   readonly targetId: PartitionId;
   readonly range: Hashes;
-  /** Of both partitions from here on. */
+  /** The range version of both partitions from this entry on. */
   readonly rangeVersion: number;
 }
 
@@ -29,22 +30,25 @@ export interface FeedOptions {
   readonly from?: LogIndex;
   /** Ends the feed with ABORTED. */
   readonly signal?: AbortSignal;
-  /** Milliseconds for which the feed looks for a replica that has a leader, 1 … 2^31 - 1. Default: the maximum. */
+  /** Milliseconds to look for a replica that has a leader, 1 … 2^31 - 1. Default: the maximum. */
   readonly timeoutMs?: number;
-  /** Called and awaited between the entries before and after a split or merge. Without it, the feed ends with KEYS_MOVED. */
+  /** Awaited at the place of a split or merge. Without it, the feed ends with KEYS_MOVED. */
   readonly onMove?: (move: KeyMove) => unknown;
 }
 
 export interface FeedMethods {
   /**
-   * The committed entries of a partition in log order, from the index `from` on, and new ones as they come. They are the same on every node,
-   * with or without a replica. The library's own entries are left out, so indexes are not consecutive. The feed reads only
-   * as fast as it is consumed, and does not delay compaction: `retain` does. It ends without an error only after a `seal`.
+   * The committed entries of a partition in log order, from the index `from` on, and new entries as
+   * they commit. Every node gives the same entries, with or without a replica. The library's own
+   * entries are left out, so indexes are not consecutive. The feed reads only as fast as it is
+   * consumed. It does not delay compaction; use `retain` for that. Only a `seal` ends the feed
+   * without an error.
    *
    * @throws ENTRIES_COMPACTED no reachable replica has the next entry any more
    * @throws KEYS_MOVED, NO_LEADER, ABORTED see the options
    * @throws UPGRADE_NEEDED only nodes of an earlier release have the partition
-   * @throws INVALID_ARGUMENT, UNKNOWN_PARTITION, NODE_CLOSED, WAL_CORRUPT, and what has stopped this node's replica
+   * @throws INVALID_ARGUMENT, UNKNOWN_PARTITION, NODE_CLOSED, WAL_CORRUPT, and the error that has
+   * stopped this node's replica
    */
   entries(partitionId: PartitionId, options?: FeedOptions): AsyncGenerator<FeedEntry, void>;
 }

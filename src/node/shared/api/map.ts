@@ -12,11 +12,11 @@ export type { Hashes, KeyRouting, RangeChange };
 
 export interface PartitionInfo {
   readonly partitionId: PartitionId;
-  /** The hashes of its keys; undefined if it owns none. */
+  /** The range of key hashes that the partition owns; undefined if it owns no keys. */
   readonly range: Hashes | undefined;
   /** Grows with every split and merge of this partition. */
   readonly rangeVersion: number;
-  /** Undefined: that of the cluster. */
+  /** Undefined if the cluster's factor applies. */
   readonly replicationFactor: number | undefined;
   readonly labels: readonly string[];
 }
@@ -33,46 +33,46 @@ export interface PartitionMapInfo {
 export interface PartitionChangeOptions extends WaitOptions {
   /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
   readonly timeoutMs?: number;
-  /** Only returns what would happen. */
+  /** Changes nothing, and returns what would happen. */
   readonly plan?: boolean;
 }
 
 export interface SplitOptions extends PartitionChangeOptions {
-  /** The first hash of the new partition, or a key with that hash. Default: the middle of the range. */
+  /** The first hash of the new partition, or a key with that hash. Default: the range's middle. */
   readonly at?: number | string | Uint8Array;
 }
 
 /** What was done; with `plan`, what would be done. */
 export interface PartitionChange {
   readonly kind: 'create' | 'remove' | 'split' | 'merge';
-  /** The new partition, the removed one, or the one that remains of a merge. */
+  /** The partition that was created or removed, or that remains after a merge. */
   readonly partitionId: PartitionId;
   /** The partitions concerned, as they are afterwards. */
   readonly partitions: readonly PartitionInfo[];
-  /** Their voters when the change was planned. */
+  /** The voters of these partitions when the change was planned. */
   readonly voters: readonly NodeId[];
   /** The planned changes of members that bring the partitions of a merge to the same nodes. */
   readonly steps: readonly MemberStep[];
 }
 
 /**
- * Any node takes these calls. After UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY and NO_LEADER, the map is
- * unchanged. After an error with `mayHaveCommitted`, look at the map before you call again: a change that has begun is
- * finished by the cluster.
+ * Any node accepts these calls. After UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY and
+ * NO_LEADER, the map is unchanged. After an error with `mayHaveCommitted`, look at the map before
+ * you call again, because the cluster finishes a change that has begun.
  */
 export interface PartitionMethods {
   /** The newest map that this node knows. */
   partitionMap(): PartitionMapInfo;
-  /** Creates an empty partition that owns no keys; it is used by its id. */
+  /** Creates an empty partition that owns no keys, and is addressed by its id. */
   createPartition(options?: PartitionChangeOptions & PlacementOptions): Promise<PartitionChange>;
   /** Removes a partition that owns no keys, and deletes its data on all nodes. */
   removePartition(
     partitionId: PartitionId,
     options?: PartitionChangeOptions,
   ): Promise<PartitionChange>;
-  /** Gives the upper part of a partition's range, and its state, to a new partition on the same nodes. */
+  /** Moves the upper part of a range, with its state, to a new partition on the same nodes. */
   splitPartition(partitionId: PartitionId, options?: SplitOptions): Promise<PartitionChange>;
-  /** Gives the range and the state of `sourceId` to its neighbour `targetId`, and removes `sourceId`. */
+  /** Moves the range and state of `sourceId` to its neighbour `targetId`; removes the source. */
   mergePartitions(
     targetId: PartitionId,
     sourceId: PartitionId,

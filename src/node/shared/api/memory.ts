@@ -1,4 +1,4 @@
-// What a node tells about its memory. All of it is plain JSON.
+// What a node reports about its memory. All types are plain JSON.
 
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,23 +7,23 @@ import type { PartitionId } from '../../../ports/wal.ts';
 export type MemoryLimit = 'heap' | 'resident' | 'quota';
 
 export interface MemoryStatus {
-  /** Undefined for a node that runs on a clock of its own and has no `memoryGauge`, as in a simulation. */
+  /** Undefined if the node has the option `clock` but no `memoryGauge`, as in a simulation. */
   readonly process: MemoryReading | undefined;
-  /** Heap that the state machines may need at once beyond what they hold: for snapshots, and for tables that grow. */
+  /** Extra heap that the state machines may need at once, for snapshots and growing tables. */
   readonly spareHeapBytes: number;
   /** The sum of `stateBytes` over the replicas of this node. */
   readonly stateBytes: number;
   readonly quotaBytes: number | undefined;
-  /** The limit that is nearest. */
+  /** The limit that the node is closest to. */
   readonly nearestLimit: MemoryLimit | undefined;
-  /** The use of that limit, as a share of the use at which writes are refused: 1 is full. */
+  /** How much of that limit is used, scaled so that writes are refused at 1. */
   readonly fullness: number;
-  /** While this is true, all nodes refuse writes that may add data to a partition of which this node has a replica. */
+  /** While true, writes that may add data are refused in all partitions that this node holds. */
   readonly isRefusing: boolean;
 }
 
 export interface StateSize {
   readonly partitionId: PartitionId;
-  /** About the bytes of a snapshot. */
+  /** The approximate size of a snapshot. */
   readonly stateBytes: number;
 }

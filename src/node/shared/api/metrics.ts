@@ -5,17 +5,17 @@ import type { WalStats } from '../../../ports/wal.ts';
 
 export interface MetricMethods {
   /**
-   * The present values of all metrics, for a monitoring system that OpenTelemetry does not reach. It needs no quorum, works on a
-   * refused or failed node, and wakes no partition.
+   * The present values of all metrics, for a monitoring system that OpenTelemetry does not reach.
+   * The call needs no quorum, works on a refused or failed node, and wakes no partition.
    */
   metrics(): Metric[];
 }
 
 export interface Metric {
-  /** As in OpenTelemetry: `kommander.write.duration`. */
+  /** The name in OpenTelemetry, such as `kommander.write.duration`. */
   readonly name: string;
   readonly kind: 'counter' | 'gauge' | 'histogram';
-  /** Seconds, bytes, or in braces what is counted. */
+  /** Seconds, bytes, or the counted thing in braces. */
   readonly unit: 's' | 'By' | `{${string}}`;
   readonly description: string;
   readonly points: readonly MetricPoint[];
@@ -23,9 +23,9 @@ export interface Metric {
 
 export interface MetricPoint {
   readonly attributes: Readonly<Record<string, string>>;
-  /** Of a histogram, the sum. */
+  /** For a histogram, the sum of its values. */
   readonly value: number;
-  /** Of a histogram: how many values were at most `bound`. The last bound is `Infinity`. */
+  /** For a histogram, how many values were at most `bound`. The last bound is `Infinity`. */
   readonly buckets?: readonly { readonly bound: number; readonly count: number }[];
 }
 
@@ -37,11 +37,11 @@ export interface CallCounts {
 }
 
 export interface Meters {
-  /** Calls of `replicate` on this node. A batch, or a write with all its attempts, is one. */
+  /** Calls of `replicate` on this node. A batch, or a write with all its attempts, counts once. */
   readonly writes: CallCounts;
   /** Reads of this node's replicas. */
   readonly reads: CallCounts;
-  /** Under load, `write` and `read` are of a sample of the calls (`probes.ts`). */
+  /** Under load, only a sample of the writes and reads is timed (`probes.ts`). */
   readonly durations: Readonly<Record<DurationName, Histogram>>;
   appliedEntries: number;
   /** Elections that replicas of this node have won. */
@@ -60,7 +60,7 @@ export interface MetersJson extends Readonly<Meters> {
 }
 
 export interface Histogram {
-  /** For each bucket, the durations in it alone. */
+  /** The number of durations in each bucket, not cumulative. */
   readonly counts: number[];
   count: number;
   sumMs: number;

@@ -1,5 +1,4 @@
-// The public types of a node: its methods, status and events. `node.ts` implements them, and `index.ts`
-// exports them.
+// The public types of a node: its methods, status and events. `../../node.ts` implements them.
 
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
@@ -40,7 +39,7 @@ export interface ReadmissionResult {
   readonly replicaId: ReplicaId;
 }
 
-/** What a node is in a partition. `learner`: it receives the log but does not vote. `none`: it has no replica. */
+/** A node's role in a partition. A `learner` gets the log but no vote; `none` has no replica. */
 export type { MemberRole, MemberStep, PartitionMembers, WantedMembers, WantedRole };
 
 /** A node of the cluster. */
@@ -48,7 +47,7 @@ export interface ClusterMember {
   readonly nodeId: NodeId;
   /** The member's address; undefined until discovery has found it. */
   readonly endpoint: Endpoint | undefined;
-  /** `joining`: it is admitted, and still gets its replicas. `leaving`: its removal has begun. */
+  /** A `joining` member still gets its replicas. The removal of a `leaving` one has begun. */
   readonly phase: 'joining' | 'member' | 'leaving';
 }
 
@@ -57,28 +56,26 @@ export interface SetMembersOptions extends WaitOptions {
   readonly timeoutMs?: number;
   /** The partitions to change. Default: all, the system partition 0 included. */
   readonly partitions?: readonly PartitionId[];
-  /** Only returns the steps. */
+  /** Changes nothing, and returns the steps that would be made. */
   readonly plan?: boolean;
 }
 
 export interface SetMembersResult {
-  /** The steps that were made; with `plan`, those that would be made. Empty: nothing was to be done. */
+  /** The steps that were made, or with `plan` would be made. Empty if nothing was to be done. */
   readonly steps: readonly MemberStep[];
-  /** The members of the partitions, as their leaders know them after these steps; with `plan`, before them. */
+  /** The members as the partitions' leaders know them after the steps; with `plan`, before. */
   readonly partitions: readonly PartitionMembers[];
-  /** The nodes that have left the cluster; with `plan`, those that would. */
+  /** The nodes that have left the cluster, or with `plan` would leave it. */
   readonly removed: readonly NodeId[];
 }
 
 /** The reason why a replica's log is not shorter. */
 export type LogKeeper =
-  /** A hold on this node; the one with the lowest index. */
+  /** The hold on this node that has the lowest index. */
   | { readonly reason: 'hold'; readonly owner: string; readonly fromIndex: LogIndex }
-  /**
-   * There is no state machine, and this member still lacks entries. Only the leader knows its id.
-   */
+  /** There is no state machine, and a member lacks entries. Only the leader knows its id. */
   | { readonly reason: 'slowestReplica'; readonly nodeId: NodeId | undefined }
-  /** This follower is working off the log. */
+  /** This follower is catching up from the log. */
   | { readonly reason: 'catchUp'; readonly nodeId: NodeId | undefined }
   /**
    * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log. `noCheckpoint`: there has
@@ -101,32 +98,32 @@ export interface LogStatus {
   readonly entries: number;
   /** Index of the last checkpoint or installed snapshot on this node; 0 if there is none. */
   readonly checkpointIndex: LogIndex;
-  /** Applied since then. When these exceed the options, the leader makes the next checkpoint. */
+  /** Applied since the checkpoint. Above the options' limits, the leader makes a new one. */
   readonly entriesSinceCheckpoint: number;
   readonly bytesSinceCheckpoint: number;
   readonly holds: readonly { readonly owner: string; readonly fromIndex: LogIndex }[];
   readonly keptBy: LogKeeper;
 }
 
-/** Protects the log of one replica from compaction until it is released or the process ends. */
+/** Protects the log of one replica from compaction until `release()` or the end of the process. */
 export interface LogHold extends Disposable {
   readonly partitionId: PartitionId;
   readonly owner: string;
   /** The first protected entry. */
   readonly fromIndex: LogIndex;
   /**
-   * Moves the hold to another entry, usually a later one when the owner has processed those before it.
+   * Moves the hold to another entry, usually a later one after the owner has processed some.
    *
-   * @throws INVALID_ARGUMENT the entry is already compacted, or the hold was released; the hold does not change
+   * @throws INVALID_ARGUMENT the entry is compacted, or the hold has ended; nothing changes
    */
   moveTo(fromIndex: LogIndex): void;
-  /** Idempotent. Compacts at once what the last checkpoint allows. */
+  /** Ends the hold, and compacts at once what the last checkpoint allows. Idempotent. */
   release(): void;
 }
 
 export interface PartitionStatus {
   readonly partitionId: PartitionId;
-  /** Without a replica, this node does not know the partition's present leader, members or position. */
+  /** Without a replica, this node does not know the present leader, members or position. */
   readonly hasReplica: boolean;
   readonly role: Role;
   readonly term: Term;
@@ -139,7 +136,7 @@ export interface PartitionStatus {
   /** Empty without a replica, and while the node is refused. */
   readonly confState: ConfState;
   readonly log: LogStatus;
-  /** About the bytes of a snapshot of this replica's state; undefined while that is not known. */
+  /** The approximate size of a snapshot of this replica; undefined while it is not known. */
   readonly stateBytes?: number | undefined;
   readonly queuedProposals: number;
   /** The replica has not applied what a peer had applied an election timeout ago. */
@@ -150,9 +147,9 @@ export interface PartitionStatus {
 
 /** Limits a status to some partitions, in `partitions` and in the lists of `roster`. */
 export interface StatusOptions {
-  /** The lowest id (default 0). */
+  /** The lowest partition id to include. Default: 0. */
   readonly fromPartition?: PartitionId;
-  /** The most partitions, 0 or more (default: all). */
+  /** The maximum number of partitions, 0 or more. Default: all. */
   readonly limit?: number;
 }
 
@@ -175,34 +172,33 @@ export interface NodeStatus {
     readonly reachable: boolean;
     /** The member's replica id in every group; each readmission changes it. */
     readonly replicaId: ReplicaId;
-    /** A hash that stands for the data directory of that replica; undefined until it is known. */
+    /** A hash that identifies the member's data directory; undefined until it is known. */
     readonly directoryId?: number | undefined;
-    /**
-     * The member presented a data directory that the cluster does not know, and its messages are ignored.
-     */
+    /** The member's data directory is unknown to the cluster, so its messages are ignored. */
     readonly refused: boolean;
-    /** Partitions in which the member is a voter. The three lists cover only those with a replica on this node. */
+    /** Where the member votes. The three lists cover only partitions that this node holds. */
     readonly voterOf: readonly PartitionId[];
     readonly learnerOf: readonly PartitionId[];
     /** Partitions in which the member's readmission is not complete yet. */
     readonly readmittingIn: readonly PartitionId[];
   })[];
   readonly partitions: readonly PartitionStatus[];
-  /** Of all pages, with partition 0. */
+  /** The number of partitions on all pages, including partition 0. */
   readonly partitionCount: number;
   /** `fromPartition` of the next page; undefined on the last one. */
   readonly nextPartition: PartitionId | undefined;
   /** Grows with every committed change of the partition map. */
   readonly mapVersion: number;
   readonly wal: WalStats;
-  /**
-   * The disk of the log store is full; until there is room, this node rejects everything that it would have to store.
-   */
+  /** The log store's disk is full. Until there is room, this node rejects what it must store. */
   readonly diskFull: boolean;
-  /** This node cannot store, or a replica is stuck or has lagged for long, while a peer has no such trouble. Send clients elsewhere. */
+  /**
+   * This node cannot store, or one of its replicas is stuck or has lagged for long, while a peer
+   * has no such trouble. Send clients elsewhere.
+   */
   readonly lagging: boolean;
   readonly memory: MemoryStatus;
-  /** Longest delay of the node's internal timer since it was opened, in milliseconds. */
+  /** The longest delay of the node's timer since the node was opened, in milliseconds. */
   readonly timerLatenessMsMax: number;
 }
 
@@ -212,7 +208,7 @@ export interface NodeEvents {
   entryRestored: { readonly entry: CommittedEntry };
   restoreFinished: { readonly partitionId: PartitionId; readonly lastApplied: LogIndex };
   entryReplicated: { readonly entry: CommittedEntry };
-  /** The state machine has restored a snapshot. `index`: the last entry, split or merge that has changed that state. */
+  /** A snapshot was restored. `index` is the last entry, split or merge that changed its state. */
   snapshotRestored: { readonly partitionId: PartitionId; readonly index: LogIndex };
   replicationError: { readonly partitionId: PartitionId; readonly error: Error };
   leaderChanged: {
@@ -225,11 +221,12 @@ export interface NodeEvents {
   rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
   /** This node has a newer partition map. A node that was behind may skip versions. */
   partitionsChanged: { readonly version: number };
-  /** A replica of this node is about to give keys away, or has taken them in a merge; perhaps again after a restart. */
+  /** A replica here is about to give keys away, or has merged them in. Restarts may repeat it. */
   keysMoved: KeyMove;
   /**
-   * This node has given up its data of a partition. `isFinal`: the partition no longer exists, and its state machine is not
-   * called again. Otherwise it has moved to other nodes, and comes back only by `restore`.
+   * This node has deleted its data of a partition. With `isFinal`, the partition no longer exists,
+   * and its state machine is not called again. Otherwise the partition has moved to other nodes,
+   * and its state comes back only through `restore`.
    */
   replicaReleased: { readonly partitionId: PartitionId; readonly isFinal: boolean };
   /** This node was removed from the cluster and has stopped. Close it. */
@@ -253,7 +250,11 @@ export interface KommanderNode
     TicketMethods {
   readonly nodeId: NodeId;
 
-  /** Replicates entries that take effect only when their ticket is committed. @throws TOO_MANY_TICKETS, and as below */
+  /**
+   * Replicates entries that take effect only when their ticket is committed.
+   *
+   * @throws TOO_MANY_TICKETS, and the errors of any other write
+   */
   replicate(
     partitionId: PartitionId,
     type: string,
@@ -266,18 +267,19 @@ export interface KommanderNode
     options: TicketOptions,
   ): Promise<TicketResult>;
   /**
-   * Replicates `data` in a partition and waits until it is committed and applied on this node (or, for a write of a session at a
-   * replica that lags, on the leader). If no leader is known,
-   * the write waits for one until the time-out.
+   * Replicates `data` in a partition, and waits until the entry is committed and applied on this
+   * node. If this node's replica lags, a write with `retry` or `idempotencyKey` waits only for the
+   * leader to apply it. If no leader is known, the write waits for one until the timeout.
    *
    * @param partitionId 0 … partition count; 0 is the system partition
    * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing
    * was written; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or `idempotencyKey`
-   * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE, UPGRADE_NEEDED only with these
+   * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE,
+   * UPGRADE_NEEDED only with `retry` or `idempotencyKey`
    * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was written; correct the call
-   * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this node does not take
-   * part
+   * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this
+   * node does not take part in the partition
    * @see paper §5.3, §8; dissertation 6.3
    */
   replicate(
@@ -315,10 +317,7 @@ export interface KommanderNode
    */
   retain(partitionId: PartitionId, fromIndex: LogIndex, owner: string): LogHold;
 
-  /**
-   * Whether this node believes that it leads the partition. Synchronous and cheap, but not a proof: use `read` for
-   * that.
-   */
+  /** Whether this node believes that it leads. Cheap, but no proof: use `read` for that. */
   isLeader(partitionId: PartitionId): boolean;
   /** The partition's leader as far as this node knows. */
   leaderOf(partitionId: PartitionId): NodeId | undefined;
@@ -362,14 +361,14 @@ export interface KommanderNode
     options?: ReplicateOptions,
   ): Promise<MembershipResult>;
   /**
-   * Gives the partitions the members that are wanted, for example `{ a: 'voter', b: 'learner', c: 'none' }`. A node that
-   * is not named keeps its role in each partition; `removed` takes a node out of the cluster for good. A list names all nodes
-   * that stay, and the others are removed.
+   * Gives the partitions the wanted members, for example `{ a: 'voter', b: 'learner', c: 'none' }`.
+   * A node that is not named keeps its role in each partition; `removed` takes a node out of the
+   * cluster for good. A list instead names all nodes that stay, and the others are removed.
    *
-   * A new voter is a learner until it has caught up; in the step that
-   * gives it its vote, the voter that it replaces is removed. A call for all partitions keeps their placements. Any node of the
-   * cluster takes the call, with or without replicas. After an interruption, the same call continues where the partitions
-   * are then; a change that somebody else has begun is waited for.
+   * A new voter is a learner until it has caught up. One step then gives it its vote and removes
+   * the voter that it replaces. A call for all partitions keeps their placements. Any node accepts
+   * the call, with or without replicas. After an interruption, repeat the call: it continues from
+   * where the partitions are, and waits for any change that somebody else has begun.
    *
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION nothing was changed; correct the call
    * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of its new voters is not
@@ -380,17 +379,18 @@ export interface KommanderNode
    */
   setMembers(wanted: WantedMembers, options?: SetMembersOptions): Promise<SetMembersResult>;
   /**
-   * Takes this node out of the cluster for good, then closes it. Its data stays, but no node starts with it again. For a
-   * restart, use `close`. `timeoutMs` is 600_000 by default.
+   * Takes this node out of the cluster for good, then closes it. The data directory stays, but no
+   * node can start with it again. For a restart, use `close`. `timeoutMs` defaults to 600_000.
    *
    * @throws as `setMembers`; the node then stays open
    */
   leave(options?: WaitOptions): Promise<void>;
   /**
-   * Readmits a member that has lost its disk. With its new data directory, it becomes a new replica: in every
-   * partition, it replaces the former one as a learner, catches up, and becomes a voter if the former one was a
-   * voter. Call this on any other node while the member runs with its empty directory. Resolves when the readmission
-   * is committed; the partitions' leaders then complete it, and `status().roster` shows their progress. Idempotent.
+   * Readmits a member that has lost its disk. With its new data directory, the member becomes a new
+   * replica: in every partition, it replaces its former replica as a learner, catches up, and
+   * becomes a voter if it was one before. Call this on any other node while the member runs with
+   * its empty directory. Resolves when the readmission is committed; the partitions' leaders then
+   * complete it, and `status().roster` shows their progress. Idempotent.
    *
    * @throws UNKNOWN_NODE, READMISSION_REFUSED nothing was changed
    * @throws as `replicate`
@@ -420,7 +420,7 @@ export interface KommanderNode
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
 
   /**
-   * A partition with the commands, results and state of its machine.
+   * A typed handle for a partition, with the commands, results and state of its machine.
    *
    * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition another machine
    */
@@ -428,14 +428,14 @@ export interface KommanderNode
     partitionId: PartitionId,
     machine: Machine<State, Command, Result, Queries>,
   ): TypedPartition<State, Command, Result, Queries>;
-  /** As `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
+  /** Like `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
   route<State, Command, Result, Queries>(
     key: string | Uint8Array,
     machine: Machine<State, Command, Result, Queries>,
   ): TypedRoute<State, Command, Result, Queries>;
-  /** Writes and reads by key, on any node, whatever is split, merged or moved meanwhile. @throws INVALID_ARGUMENT */
+  /** Writes and reads by key on any node, across splits and moves. @throws INVALID_ARGUMENT */
   route(key: string | Uint8Array): Route;
-  /** As `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
+  /** Like `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
   query(
     partitionId: PartitionId,
     request: Uint8Array,
@@ -446,14 +446,14 @@ export interface KommanderNode
   /** Ids of all partitions of the cluster in ascending order, beginning with 0. */
   partitionIds(): readonly PartitionId[];
 
-  /** @throws INVALID_ARGUMENT */
+  /** The state of this node and its replicas, as plain values. @throws INVALID_ARGUMENT */
   status(page?: StatusOptions): NodeStatus;
   on<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
   off<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
 
   /**
-   * Transfers the node's leaderships, finishes accepted writes within a time limit, and releases all resources.
-   * Idempotent.
+   * Transfers the node's leaderships, finishes accepted writes within a time limit, and frees all
+   * resources. Idempotent.
    */
   close(): Promise<void>;
 }

@@ -17,7 +17,7 @@ export interface RoutedCommit extends CommitResult {
 }
 
 export interface QueryOptions extends Omit<ReadOptions, 'key'> {
-  /** Asks the replica of this node, once. Only with `consistency: 'local'`. */
+  /** Asks only the replica on the named node, once. Requires `consistency: 'local'`. */
   readonly replica?: NodeId;
 }
 
@@ -28,11 +28,12 @@ export interface RoutedAnswer extends ReadResult {
 }
 
 /**
- * The way to the partition that owns a key. Until its time-out, each call is repeated after errors that prove that it had no
- * effect: the range or the leader has moved. So calls that run at the same time may take effect in any order.
+ * Calls to the partition that owns a key. Until its timeout, a call is repeated after each error
+ * that proves that the call had no effect, because the range or the leader has moved. Concurrent
+ * calls may therefore take effect in any order.
  */
 export interface Route {
-  /** The owner, by the newest map that this node knows. */
+  /** The partition that owns the key, by the newest map that this node knows. */
   readonly partitionId: PartitionId;
   /** Opens a ticket, which follows the key through splits and merges. */
   replicate(
@@ -45,8 +46,8 @@ export interface Route {
     options: Omit<TicketOptions, 'key'>,
   ): Promise<RoutedCommit & TicketResult>;
   /**
-   * As `replicate` of the node. A node without a replica has the leader do it: the result then travels by the
-   * state machine's `resultCodec`.
+   * Like `replicate` of the node. A node without a replica passes the write to the leader, and gets
+   * the result encoded with the state machine's `resultCodec`.
    */
   replicate(
     type: string,
@@ -58,7 +59,8 @@ export interface Route {
     options?: Omit<WriteOptions, 'key'>,
   ): Promise<RoutedCommit>;
   /**
-   * Calls `reader` when the owner's state machine on this node may be read, and again if its range has changed meanwhile.
+   * Calls `reader` when the owning partition's state machine on this node may be read. Calls it
+   * again if the partition's range has changed meanwhile.
    *
    * @throws NO_REPLICA this node has no replica of the owner: use `query`
    */
@@ -67,7 +69,8 @@ export interface Route {
     options?: Omit<ReadOptions, 'key'>,
   ): Promise<Result>;
   /**
-   * Has `query` of the owner's state machine answer: on this node if it has a replica, and on the leader otherwise.
+   * Passes `request` to `query` of the owning partition's state machine: on this node if it has a
+   * replica, and on the leader otherwise.
    *
    * @throws NOT_OFFERED, REQUEST_REFUSED
    */

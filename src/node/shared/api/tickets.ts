@@ -8,29 +8,30 @@ import type { RoutedCommit } from './routing.ts';
 /** A ticket that has not been decided yet. */
 export interface OpenTicket {
   readonly ticket: string;
-  /** When its entries were replicated. */
+  /** When the ticket's entries were replicated. */
   readonly timestamp: Timestamp;
-  /** From then on it can only be rolled back. */
+  /** From this time on, the ticket can only be rolled back. */
   readonly deadline: Timestamp;
   readonly entryCount: number;
-  /** Of the types and data of its entries. */
+  /** The size of the types and data of its entries. */
   readonly bytes: number;
 }
 
-/** Any node takes these calls. A decision is repeated until its time-out, as a write with `retry` is. */
+/** Any node accepts these calls. A decision is repeated until its timeout, as with `retry`. */
 export interface TicketMethods {
   /**
-   * Gives the entries of a ticket to the state machine, at this place of the log. A second call gets the same answer.
+   * Applies the entries of a ticket, at the place in the log where this decision is stored. A
+   * second call gets the same answer.
    *
    * @returns what `replicate` returns without `autoCommit: false`
-   * @throws TICKET_DECIDED it was rolled back: by a call, its deadline or a split
+   * @throws TICKET_DECIDED the ticket was rolled back by a call, by its deadline or by a split
    * @throws UNKNOWN_TICKET, and as `replicate`
    */
   commit(ticket: string, options?: WaitOptions): Promise<RoutedCommit>;
   /**
    * Resolves when it is certain that the entries of a ticket never take effect.
    *
-   * @throws TICKET_DECIDED it was committed
+   * @throws TICKET_DECIDED the ticket was committed
    * @throws UNKNOWN_TICKET, and as `replicate`
    */
   rollback(ticket: string, options?: WaitOptions): Promise<void>;

@@ -13,7 +13,7 @@ import type {
 import type { FeedOptions } from './feed.ts';
 import type { OpenTicket } from './tickets.ts';
 
-/** A string that remembers, for the compiler only, what committing it gives. */
+/** A ticket's string. For the compiler only, it carries the type of the result of `commit`. */
 export type Ticket<Result> = string & { readonly resultType?: Result };
 
 /** The position of a write, with its result. */
@@ -27,7 +27,7 @@ export interface TypedTicket<Result> extends Omit<TypedCommit<unknown>, 'result'
   readonly ticket: Ticket<Result>;
 }
 
-/** A committed command with its place. */
+/** A committed command with its position in the log. */
 export interface TypedEntry<Command> extends CommandEntry {
   readonly command: Command;
 }
@@ -40,7 +40,7 @@ type ArgumentOf<Query> = Query extends (state: never, ...rest: infer Rest) => un
   : never;
 type AnswerOf<Query> = Query extends (...given: never) => infer Answer ? Answer : never;
 
-/** What both handles can do. Each call also throws what its untyped form throws. */
+/** The calls of both typed handles. Each also throws the errors of its untyped form. */
 interface TypedCalls<State, Command, Result, Queries, Without extends string> {
   readonly partitionId: PartitionId;
   /** Replicates a command that takes effect only when its ticket is committed. */
@@ -48,7 +48,7 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
   /**
    * Replicates a command, and resolves with what `apply` returned for it.
    *
-   * @throws INVALID_ARGUMENT `check` or the codec has refused it; nothing was written
+   * @throws INVALID_ARGUMENT `check` or the codec has refused the command; nothing was written
    * @throws COMMAND_FAILED `apply` has thrown; a `KommanderError` keeps its own code
    */
   replicate(command: Command, options?: Omit<AtOnceOptions, Without>): Promise<Result>;
@@ -57,7 +57,8 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
     options: Omit<TicketOptions, Without>,
   ): Promise<TypedTicket<Result[]>>;
   /**
-   * Replicates commands as one proposal, and resolves with their results and the position of the last.
+   * Replicates commands as one proposal. Resolves with their results and the position of the last
+   * command.
    *
    * @throws as `replicate`, for the first command that fails; the others take effect
    */
@@ -65,15 +66,16 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
     commands: readonly Command[],
     options?: Omit<AtOnceOptions, Without>,
   ): Promise<TypedCommit<Result[]>>;
-  /** Commits a ticket of this machine, and resolves with the result of its command, or the results of its commands. */
+  /** Commits a ticket of this machine, and resolves with the result or results of its commands. */
   commit<Committed = Result>(
     ticket: Ticket<Committed>,
     options?: WaitOptions,
   ): Promise<NoInfer<Committed>>;
   rollback(ticket: string, options?: WaitOptions): Promise<void>;
   /**
-   * Calls `reader` with this node's state, which has the entries up to `index`. It must not change the state, nor use it after
-   * an `await`. If what it returns is data, the caller gets a copy.
+   * Calls `reader` with this node's state, in which the entries up to `index` are applied. `reader`
+   * must not change the state, nor use it after an `await`. If `reader` returns data, the caller
+   * gets a copy.
    *
    * @throws NO_REPLICA this node has no replica: use `query`
    */
@@ -92,14 +94,14 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
   ): Promise<AnswerOf<Queries[Name]>>;
 }
 
-/** The typed way to the partition that owns a key, whatever is split, merged or moved. */
+/** A typed handle for the partition that owns a key. It follows splits, merges and moves. */
 export interface TypedRoute<State, Command, Result, Queries = unknown>
   extends TypedCalls<State, Command, Result, Queries, 'key'> {}
 
-/** The typed way to one partition. */
+/** A typed handle for one partition. */
 export interface TypedPartition<State, Command, Result, Queries = unknown>
   extends TypedCalls<State, Command, Result, Queries, never> {
-  /** The commands that `apply` gets, including those for which it throws. Entries that are not commands are left out. */
+  /** The commands that `apply` gets, even if it throws. Other entries are left out. */
   entries(options?: FeedOptions): AsyncGenerator<TypedEntry<Command>, void>;
   /** The open tickets, oldest first. */
   tickets(options?: WaitOptions): Promise<readonly OpenTicket[]>;

@@ -4,7 +4,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { WaitOptions } from './calls.ts';
 
-/** What earlier releases lack. */
+/** The features that some earlier release lacks. */
 export type FeatureName =
   | 'roster'
   | 'map'
@@ -17,10 +17,10 @@ export type FeatureName =
   | 'fingerprints'
   | 'gaps';
 
-/** A member that is in the way of a feature. */
+/** A member that keeps the cluster from using a feature. */
 export interface FeatureObstacle {
   readonly nodeId: NodeId;
-  /** Its release lacks the feature; its release is unknown; or it has the option `holdGeneration`. */
+  /** The member's release lacks the feature or is unknown, or it has set `holdGeneration`. */
   readonly reason: 'earlierRelease' | 'unheard' | 'hold';
 }
 
@@ -28,37 +28,37 @@ export interface FeatureObstacle {
 export interface FeatureStatus {
   readonly name: FeatureName;
   readonly title: string;
-  /** The first generation of releases that has it. */
+  /** The first generation of releases that has the feature. */
   readonly generation: number;
-  /** After its first use, earlier generations can no longer run in the cluster. */
+  /** Once the feature is used, earlier generations can no longer run in the cluster. */
   readonly endsWayBack: boolean;
-  /** Only a feature that ends the way back is ever `inUse`. */
+  /** Only a feature with `endsWayBack` is ever `inUse`. */
   readonly state: 'available' | 'inUse' | 'heldBack';
   readonly heldBackBy: readonly FeatureObstacle[];
 }
 
-/** Whether a node may be stopped now. It holds for one node at a time. */
+/** Whether a node may be stopped now, provided that no other node is stopped with it. */
 export interface RestartVerdict {
-  /** Each partition in which it votes keeps a majority of voters that have caught up. */
+  /** Each partition in which the node votes keeps a majority of voters that have caught up. */
   readonly isSafe: boolean;
-  /** Why not, and what to do. */
+  /** Why a restart is not safe, and what to do. */
   readonly reason: string | undefined;
   /** The first 16 partitions that are at risk. */
   readonly partitionIds: readonly PartitionId[];
-  /** Nodes of earlier releases that the verdict counts on. They are connected, but cannot say whether they have caught up. */
+  /** Connected nodes that the verdict counts on, whose release cannot say if they caught up. */
   readonly unverified: readonly NodeId[];
 }
 
-/** What a member runs. */
+/** The release that a member runs. */
 export interface NodeRelease {
   readonly nodeId: NodeId;
-  /** It is connected and takes part; and it has answered, if its release can. */
+  /** The member is connected and takes part, and has answered if its release can answer. */
   readonly isUp: boolean;
-  /** Of the package. Undefined before generation 5, and without an answer. */
+  /** The version of the package. Undefined before generation 5, and without an answer. */
   readonly version: string | undefined;
-  /** As last heard. Undefined if the asked node has not heard it since its own start. */
+  /** The generation last heard. Undefined if the asked node has heard none since its start. */
   readonly generation: number | undefined;
-  /** Its option, if that is below its generation. */
+  /** The member's option of this name, if it is below the member's generation. */
   readonly holdGeneration: number | undefined;
   readonly restart: RestartVerdict;
 }
@@ -67,11 +67,14 @@ export interface NodeRelease {
 export interface WayBack {
   /** The earliest generation that can run in the cluster. */
   readonly generation: number;
-  /** The features whose use has ruled out earlier ones. */
+  /** The features whose use has ruled out earlier generations. */
   readonly endedBy: readonly FeatureName[];
-  /** False if some partition has no reporting replica that has caught up, and may have used a later feature. */
+  /** False if a partition may have used a later feature: no caught-up replica has reported. */
   readonly isCertain: boolean;
-  /** Nodes that are in the middle of a split or merge. Earlier releases may be unable to open their directories until it ends. */
+  /**
+   * Nodes in the middle of a split or merge. Until it ends, earlier releases may be unable to open
+   * their directories.
+   */
   readonly waitsFor: readonly NodeId[];
 }
 
@@ -84,8 +87,8 @@ export interface UpgradeStatus {
 
 export interface UpgradeMethods {
   /**
-   * Asks all members for their releases and replicas. It changes nothing and needs no quorum; a node that has not answered
-   * within half of `timeoutMs` counts as down.
+   * Asks all members for their releases and replicas. The call changes nothing and needs no quorum.
+   * A node that has not answered within half of `timeoutMs` counts as down.
    *
    * @throws NODE_CLOSED, ABORTED, INVALID_ARGUMENT, and why this node is refused or has failed
    */

@@ -27,7 +27,7 @@ import type { SnapshotPart } from './snapshot-descriptor.ts';
 /** The copy of one partition: its position in the log, and the file that contains it. */
 interface BackupPlace {
   readonly partition: PartitionId;
-  /** In the same directory as the manifest. */
+  /** The name of a file in the same directory as the manifest. */
   readonly file: string;
   readonly byteLength: number;
   /** Hash of the whole file: 64 hexadecimal digits. */
@@ -37,7 +37,7 @@ interface BackupPlace {
   readonly term: Term;
   /** Not below the timestamp of any entry in the copy. */
   readonly timestamp: Timestamp;
-  /** Present if the cluster was restored or recovered itself. */
+  /** Present if the backed-up cluster had itself been restored or recovered. */
   readonly gaps?: Gaps;
 }
 
@@ -71,7 +71,7 @@ export interface BackupManifest {
 
 const formatName = 'kommander backup';
 const formatVersion = 1;
-/** The format with `gaps`, which earlier releases must not ignore. Other backups keep the first one. */
+/** The version with `gaps`, which earlier releases must refuse. Other backups keep version 1. */
 const gapsVersion = 2;
 /** Size limit of a manifest: enough for the maximum number of partitions. */
 export const manifestBytesMax = 67_108_864;
@@ -211,9 +211,7 @@ export function backupFileName(partition: PartitionId, kind: BackupPartition['ki
   return `partition-${partition}.${kind}`;
 }
 
-/**
- * Whether this is a name that `backupFileName` makes. Rejects paths that lead out of the backup's directory.
- */
+/** Whether `backupFileName` could have made this name. So no path leads out of the directory. */
 export function isFileName(name: string): boolean {
   return /^partition-\d{1,10}\.(?:state|log)$/.test(name);
 }
@@ -282,9 +280,7 @@ export async function* framesOf(
 
 /** Reads a stream in pieces of a requested length. */
 export interface ByteSource {
-  /**
-   * Returns exactly `byteLength` bytes, at least 1, or undefined at the end. @throws BACKUP_CORRUPT fewer are left
-   */
+  /** Exactly `byteLength` ≥ 1 bytes; undefined at the end. @throws BACKUP_CORRUPT too few left */
   take(byteLength: number): Promise<Uint8Array | undefined>;
   /** As `take`, but throws at the end of the stream too. */
   need(byteLength: number): Promise<Uint8Array>;
@@ -329,9 +325,7 @@ export function bytesOf(stream: AsyncIterable<Uint8Array>): ByteSource {
   };
 }
 
-/**
- * The last frame of a stream whose node failed. `saveBackup` throws `error` on the receiving side.
- */
+/** The last frame of a stream whose node failed. `saveBackup` throws the error it carries. */
 export function backupFailure({ code, message, details }: KommanderError): Uint8Array {
   const bytes = utf8Bytes(JSON.stringify({ code, message, details }));
   return Buffer.concat([...frameOf(FrameKind.failure, bytes)]);

@@ -1,6 +1,7 @@
-// The log indexes that a restored or recovered cluster leaves out, so that none means two entries; pure. Raft and the stores
-// need consecutive indexes, so the entries from before a gap are stored directly below the first new one. The application sees
-// them under their original indexes (docs/internals/backup-format.md, "The gap").
+// A gap is a range of log indexes that a restored or recovered cluster skips, so that no index ever
+// means two entries. Raft and the stores need consecutive indexes, so the entries from before a gap
+// are stored directly below the first new entry. The application still sees them under their
+// original indexes (docs/internals/backup-format.md, "The gap").
 
 import { createHash } from 'node:crypto';
 import { type Codec, list, record, whole } from '../../../base/codec.ts';
@@ -14,16 +15,16 @@ export interface Gap {
   readonly throughIndex: LogIndex;
 }
 
-/** Of one partition, ascending. Empty in a cluster that began empty. */
+/** The gaps of one partition, ascending. A cluster that began empty has none. */
 export type Gaps = readonly Gap[];
 
 export const noGaps: Gaps = [];
 
-/** A cluster is taken to have lost fewer entries than this in one partition. The recipes notice a gap by it. */
+/** More entries than a partition can have lost. The recipes recognise a gap by this length. */
 const gapLengthMin = 2 ** 40;
-/** The length varies by up to this much, which keeps clusters with the same origin apart. */
+/** A gap's length varies by up to this much, which keeps clusters of the same origin apart. */
 const spreadEnd = 2 ** 44;
-/** Reached after about 500 restores of restored clusters. */
+/** No gap ends above this index, which takes about 500 restores of restored clusters. */
 const gapEndMax = 2 ** 52;
 /** Each gap takes at least `gapLengthMin` of the indexes up to `gapEndMax`. */
 export const gapsMax: number = gapEndMax / gapLengthMin;
@@ -36,8 +37,9 @@ export const gapsCodec: Codec<Gaps> = list(
 /**
  * The index after which all partitions of a new cluster continue.
  *
- * @param lastIndexes of the old logs
- * @param seed a time in milliseconds, of which a later one gives a higher index, or a text that all first members know
+ * @param lastIndexes the last indexes of the old logs
+ * @param seed a time in milliseconds (a later time gives a higher index), or a text that all first
+ * members know
  * @throws INVALID_OPTION too few indexes are left
  */
 export function gapEndAfter(lastIndexes: readonly LogIndex[], seed: number | string): LogIndex {
@@ -60,7 +62,7 @@ export function checkAttempt(attempt: number): void {
     throw invalidOption('attempt', 'must be a whole number, 1 or more');
 }
 
-/** The gaps of a log whose entry `lastIndex` is its last one, and is moved up to `throughIndex`. */
+/** The gaps of a log after its last entry, `lastIndex`, is moved up to `throughIndex`. */
 export function withGap(
   gaps: Gaps,
   { lastIndex, throughIndex }: { readonly lastIndex: LogIndex; readonly throughIndex: LogIndex },
@@ -80,7 +82,10 @@ export function originalIndex(gaps: Gaps, index: LogIndex): LogIndex {
   return original;
 }
 
-/** The reverse; undefined for an index within a gap. The last index of a gap stands for the entry before the gap. */
+/**
+ * The inverse of `originalIndex`; undefined within a gap. The last index of a gap stands for the
+ * entry before the gap.
+ */
 export function storedIndex(gaps: Gaps, original: LogIndex): LogIndex | undefined {
   let index = original;
   for (const { afterIndex, throughIndex } of gaps) {
@@ -95,7 +100,7 @@ export function originalEntry(gaps: Gaps, entry: Entry): Entry {
   return movedEntry(entry, originalIndex(gaps, entry.index));
 }
 
-/** Consecutive entries under their original indexes. Without a gap after the first, they are not copied. */
+/** Consecutive entries under their original indexes. They are copied only if a gap follows. */
 export function originalEntries(gaps: Gaps, entries: readonly Entry[]): readonly Entry[] {
   const isOld = gaps.length > 0 && (entries[0]?.index ?? 0) <= (gaps.at(-1) as Gap).throughIndex;
   return isOld ? entries.map((entry) => originalEntry(gaps, entry)) : entries;
@@ -106,10 +111,13 @@ export function movedEntry(entry: Entry, index: LogIndex): Entry {
   return index === entry.index ? entry : new LogEntry(index, term, kind, bytes, start, end);
 }
 
-/** By partition. Invariant: it is empty or has partition 0, whose last gap ends where the cluster's own entries begin. */
+/**
+ * The gaps by partition. Invariant: a table that is not empty has partition 0, whose last gap ends
+ * where the cluster's own entries begin.
+ */
 export type GapTable = ReadonlyMap<PartitionId, Gaps>;
 
-/** A partition that was made later may have the id of one that was lost, so it begins after a gap too. */
+/** A partition that was created later may reuse a lost partition's id, so it has a gap too. */
 export function gapsOf(table: GapTable | undefined, partitionId: PartitionId): Gaps {
   const throughIndex = table?.get(0)?.at(-1)?.throughIndex;
   if (throughIndex === undefined) return noGaps;

@@ -20,32 +20,26 @@ import type { ReplicaId } from '../../../raft/types.ts';
 import { type Gaps, type GapTable, gapsCodec } from './gaps.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 
-/**
- * The nonce of a member's data directory, and the replica id that the member has in every group with this directory.
- */
+/** The nonce of a member's data directory, and the member's replica id with that directory. */
 export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
 
 /** The record that the cluster was formed with, and the directories that take part. @owner control/gossip */
 export interface Genesis {
   readonly record: SystemState;
-  /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
+  /** The restored backup's hash, or a `recoveryOrigin`; undefined if the cluster began empty. */
   readonly origin: string | undefined;
-  /** Absent if it began empty, or an earlier release has restored or recovered it. */
+  /** Absent if the cluster began empty, or an earlier release has restored or recovered it. */
   readonly gaps?: GapTable;
   readonly recordHash: string;
-  /**
-   * By member, including this node. Of two admissions, the one with the higher replica id counts.
-   */
+  /** By member, including this node. Of two admissions, the higher replica id counts. */
   readonly admissions: Map<NodeId, Admission>;
   isComplete: boolean;
 }
 
 const formatVersion = 1;
-/**
- * The format with an origin. Clusters that began empty keep version 1, which older releases can read.
- */
+/** The version with an origin. Clusters that began empty keep version 1 for older releases. */
 const restoredVersion = 2;
-/** The format with an origin and gaps. Releases that would apply old entries under other indexes refuse it. */
+/** The version with gaps. Releases that would apply old entries under other indexes refuse it. */
 const gapsVersion = 3;
 /** Maximum length of a member list in an error message. */
 const formedByMax = 2_000;
@@ -123,14 +117,17 @@ interface KnownCluster {
   readonly roster: Roster;
 }
 
-/** The nonces of its directories. Unlike its id, no cluster that was formed from the same list has them. */
+/** The nonces of a cluster's directories. Unlike its id, they differ for each cluster formed. */
 export function noncesOf({ genesis, roster }: KnownCluster): string[] {
   return [
     ...new Set([...genesis.admissions.values()].map(({ nonce }) => nonce).concat(roster.lineage)),
   ];
 }
 
-/** The origin of a cluster that replaces `old` after the loss of a quorum, and with it those that `old` had replaced. */
+/**
+ * The origin of a cluster that replaces `old` after the loss of a quorum. It also replaces the
+ * clusters that `old` had replaced.
+ */
 export function recoveryOrigin(old: KnownCluster, contentHash: string): string {
   return [
     'recovery',
@@ -157,9 +154,7 @@ export function recoveredFrom({ origin }: Genesis): string | undefined {
   return kind === 'recovery' ? clusterId : undefined;
 }
 
-/**
- * Describes the options that lead to this cluster id, for an error message. Long member lists are shortened.
- */
+/** The options that lead to this cluster id, for an error message. Long lists are shortened. */
 export function formedBy({ record: { members, map } }: Genesis): string {
   const list = members
     .map(({ nodeId, endpoint }) => (endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`))
@@ -179,7 +174,7 @@ export function replicaIdsOf({ admissions }: Genesis, { members }: Roster): Map<
   );
 }
 
-/** The metadata of a store about the members. */
+/** The store's metadata that describes the members. */
 export function membersMetadata({
   genesis,
   roster,

@@ -45,41 +45,41 @@ export interface Commands {
 
 export interface TicketTerms {
   readonly ticketMs: number;
-  /** The ticket is in the partition that owns this hash; undefined in a partition without keys. */
+  /** The ticket is in the partition that owns this hash; undefined in one that owns no keys. */
   readonly hash: number | undefined;
-  /** The hash is that of its key. Otherwise nobody knows to which half of a split its commands belong. */
+  /** The hash comes from the ticket's key. Only then does a split know which half it belongs to. */
   readonly isKeyed: boolean;
 }
 
 export const decisions = ['committed', 'rolledBack', 'expired', 'split'] as const;
 export type Decision = (typeof decisions)[number];
 
-/** What any node may ask of the leader. A decision is asked for without commands. */
+/** What any node may ask of the leader. A request for a decision has no commands. */
 export type LedgerRequest =
   | ({ readonly kind: 'write'; readonly id: WriteId } & Commands)
   | ({ readonly kind: 'prepare'; readonly id: WriteId } & TicketTerms & Commands)
   | ({ readonly kind: 'decide'; readonly ticket: string; readonly decision: Decision } & Commands);
 
-/** Forgets the receipts up to an index, and rolls back the tickets whose deadline the entry's timestamp has reached. */
+/** Forgets the receipts up to an index, and rolls back tickets that are past their deadline. */
 export interface Expiry {
   readonly kind: 'expire';
   readonly throughIndex: LogIndex;
-  /** Calls with stamps up to this one may have begun while a key among them was promised to be known. */
+  /** If an idempotency key is forgotten, calls with stamps up to this one may have relied on it. */
   readonly throughStamp: number;
 }
 
 export type LedgerEntry =
   | LedgerRequest
   | Expiry
-  /** These two stand for a request that must have no effect. Their result is the receipt that explains why. */
+  /** The two recalls replace a request that must have no effect. They give the earlier receipt. */
   | { readonly kind: 'recallWrite'; readonly session: string }
   | { readonly kind: 'recallDecision'; readonly ticket: string }
-  /** Lends its index to a command of the next entry that is no placeholder. */
+  /** Reserves its index for a command of the next entry that is no placeholder. */
   | { readonly kind: 'placeholder' };
 
 export const noCommands: Commands = { commands: [], isBatch: false };
 
-// Every replica reads these for every write of a session, so they are written by hand.
+// Every replica reads a write id for every write of a session, so this codec is written by hand.
 export const writeIdCodec: Codec<WriteId> = {
   write(writer, { session, sequence, stamp, fingerprint }) {
     writer.text(session);
@@ -153,7 +153,7 @@ export function ledgerPayload(entry: LedgerEntry): OutgoingPayload {
   return new OutgoingPayload(ledgerType, encodeShared(ledgerEntryCodec, entry));
 }
 
-/** Decodes what a peer asks for. @throws MalformedBytesError also for an entry that only a leader may make */
+/** Decodes a peer's request. @throws MalformedBytesError also if only a leader may make it */
 export function decodeLedgerRequest(bytes: Uint8Array): LedgerRequest {
   const entry = decode(ledgerEntryCodec, bytes);
   if (entry.kind === 'decide' && entry.commands.length === 0) return entry;
@@ -167,7 +167,7 @@ function hasValidType({ type }: ProposalInput): boolean {
   return type !== '' && !type.startsWith(reservedPrefix);
 }
 
-/** The content of a log entry, if it is one of the ledger. @throws MalformedBytesError */
+/** The content of a log entry, if the entry belongs to the ledger. @throws MalformedBytesError */
 export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
   if (!hasPayload(entry) || !isSystemType(entry)) return undefined;
   const { type, data } = decodePayload(entry);
@@ -188,8 +188,8 @@ export function effectsOf(content: LedgerEntry): readonly ProposalInput[] {
 export type ApplicationEntry = Omit<CommittedEntry, 'partitionId' | 'restored'>;
 
 /**
- * What the application sees of any log entry. The last of several commands has the entry's index, and the others those of the
- * placeholders before it.
+ * What the application sees of any log entry. The last of several commands has the entry's index,
+ * and the other commands have the indexes of the placeholders before it.
  *
  * @throws MalformedBytesError
  */
@@ -210,7 +210,7 @@ export function applicationEntries(
   });
 }
 
-/** About the bytes that commands take in an entry. */
+/** The approximate size of commands in an entry. */
 export function bytesOfCommands(given: Commands): number {
   return given.commands.reduce((sum, { type, data }) => sum + type.length + data.byteLength, 0);
 }

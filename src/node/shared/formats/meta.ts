@@ -26,11 +26,11 @@ export const metaKeys = {
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
   inheritedEndpoint: 'inherited-endpoint',
-  /** The mark of the last write: not below any timestamp that this node has assigned (`timekeeping/marks.ts`). */
+  /** The mark of the last write, not below any timestamp of this node (`time/marks.ts`). */
   clockFloor: 'clock-floor',
   /** Where the timestamps of the next start begin; present only while that is below the mark. */
   clockSetBack: 'clock-set-back',
-  /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */
+  /** The longest promise for a lease in ms; absent until one is asked for (`reads/promises.ts`). */
   promiseMs: 'lease-promise-ms',
 } as const;
 

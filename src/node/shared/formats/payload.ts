@@ -43,7 +43,7 @@ export class OutgoingPayload implements RunPayload {
     this.byteLength = payloadHeadBytes(type) + end - start;
   }
 
-  /** A view. */
+  /** A view of `source`, not a copy. */
   get data(): Uint8Array {
     return this.source.subarray(this.start, this.end);
   }
@@ -101,7 +101,7 @@ export function outgoingPayloadFrom(bytes: Uint8Array): OutgoingPayload {
 export interface DecodedPayload {
   readonly type: string;
   readonly timestamp: Timestamp;
-  /** A view. */
+  /** A view of the entry's bytes, not a copy. */
   readonly data: Uint8Array;
 }
 
@@ -139,10 +139,7 @@ function timestampPlace({ bytes, start, end }: Entry): number {
   throw new MalformedBytesError(`a payload of ${end - start} bytes ends before its timestamp does`);
 }
 
-/**
- * An application has few types. The texts of the latest ones are cached, so that decoding does not allocate them
- * again.
- */
+/** An application has few types, so this many are cached, and decoding allocates no text. */
 const knownTypesMax = 32;
 const knownTypes: { readonly bytes: Uint8Array; readonly text: string }[] = [];
 let nextKnownType = 0;

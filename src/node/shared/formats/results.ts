@@ -24,7 +24,7 @@ export const packedResult: Codec<PackedResult> = {
   },
 };
 
-/** A copy that later changes of the state do not reach; undefined if the result cannot be encoded. */
+/** A copy that later changes of the state do not reach; undefined if it cannot be encoded. */
 export function packResult(
   machine: StateMachine | undefined,
   result: unknown,
@@ -34,12 +34,13 @@ export function packResult(
     const value = machine?.resultCodec === undefined ? result : machine.resultCodec.encode(result);
     return value instanceof Uint8Array ? new Uint8Array(value) : jsonOf(value);
   } catch {
-    // The write has taken effect, and the replica must go on. Whoever needs this copy is told that there is none.
+    // The write has taken effect, so the replica must go on. A caller that needs the copy gets
+    // RESULT_UNAVAILABLE.
     return undefined;
   }
 }
 
-/** @param place of the write @throws RESULT_UNAVAILABLE */
+/** @param place the position of the write @throws RESULT_UNAVAILABLE */
 export function unpackResults(
   machine: StateMachine | undefined,
   packed: readonly PackedResult[] | undefined,

@@ -34,7 +34,7 @@ export interface SnapshotDescriptor {
   readonly machineIndex: LogIndex;
   /** The sections of the bytes, in order and without gaps. Later versions may add some. */
   readonly parts: readonly SnapshotPart[];
-  /** Absent for a state that no split, merge or release has touched. */
+  /** Absent if no split, merge or removal of the replica has touched the state. */
   readonly range?: RangeState;
 }
 
@@ -42,7 +42,7 @@ export interface SnapshotDescriptor {
 export const machinePart = 'machine';
 /** The partition's sessions and tickets, once it has had any. */
 export const ledgerPart = 'ledger';
-/** An empty part, which marks the base of a new partition whose state is still in the log of its split's source. */
+/** An empty part. It marks a new partition whose state is still in the log of a split's source. */
 export const borrowedPart = 'borrowed';
 const knownParts: readonly string[] = [machinePart, ledgerPart, borrowedPart];
 
@@ -64,7 +64,7 @@ export function partOf(
 }
 
 const formatVersion = 1;
-/** The format with `range`. Other snapshots keep the first one, which all releases read. */
+/** The version with `range`. Other snapshots keep version 1, which all releases read. */
 const rangeFormatVersion = 2;
 const rangeCodec = record<RangeState>({
   version: whole,
@@ -132,9 +132,7 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   return { stored, clock, machineIndex, parts, ...(range && { range }) };
 }
 
-/**
- * Decodes the `data` of a log's base or of a message; undefined for a partition without a state machine.
- */
+/** Decodes the `data` of a log's base or of a message; undefined without a state machine. */
 export function descriptorOf(data: Uint8Array | undefined): SnapshotDescriptor | undefined {
   return data === undefined || data.byteLength === 0 ? undefined : decodeDescriptor(data);
 }
@@ -159,7 +157,10 @@ export function ownName(
   return `p${partitionId}-i${position.index}-t${position.term}-own`;
 }
 
-/** Name of the copy of another replica's snapshot with which this one is rebuilt. It may have its own at the same position. */
+/**
+ * The name for another replica's snapshot from which this replica is rebuilt. This replica may have
+ * a snapshot of its own at the same position.
+ */
 export function rebuiltName(
   partitionId: PartitionId,
   position: { readonly index: LogIndex; readonly term: Term },
@@ -172,9 +173,7 @@ export function isRebuiltName(name: string): boolean {
   return name.includes('-rebuilt-');
 }
 
-/**
- * Name of a received snapshot. Equal bytes have equal names, so any node that stores them can resume the transfer.
- */
+/** The name of a received snapshot. Equal bytes have equal names, so any sender can resume. */
 export function receivedName(
   partitionId: PartitionId,
   { index, byteLength, checksum }: SnapshotIdentity,
@@ -194,9 +193,9 @@ export function receivedPlace(
 
 /** What splits and merges have made of a replica's state. Snapshots carry it. */
 export interface RangeState {
-  /** The version of the last change that it has applied; 0 if there was none. */
+  /** The version of the last change that the replica has applied; 0 if there was none. */
   readonly version: number;
-  /** The target of its merge. It takes no more writes or reads. */
+  /** The target of the replica's merge. Once this is set, it takes no more writes or reads. */
   readonly sealedFor: PartitionId | undefined;
   /** The replica was removed, and this node has given up its state. Only a snapshot brings it back. */
   readonly isEmptied: boolean;

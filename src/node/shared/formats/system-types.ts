@@ -5,13 +5,9 @@ import type { Entry } from '../../../raft/types.ts';
 export const systemTypes = {
   /** Takes a checkpoint. The data is the index that every member had stored (`retention.ts`). */
   checkpoint: '_checkpoint',
-  /**
-   * The cluster's first members and partition map: an encoded `SystemState`. Only the first such entry counts.
-   */
+  /** The first members and partition map, as a `SystemState`. Only the first such entry counts. */
   genesis: '_genesis',
-  /**
-   * Readmits a member that lost its disk, as a new replica: an encoded `Readmission`. Only in partition 0.
-   */
+  /** Readmits a member that lost its disk: an encoded `Readmission`. Only in partition 0. */
   readmission: '_readmission',
   /** The next version of the roster, encoded (`cluster/roster.ts`). Only in partition 0. */
   roster: '_roster',
@@ -21,14 +17,9 @@ export const systemTypes = {
   range: '_range',
   /** A step of a session or ticket: an encoded `LedgerEntry`. */
   ledger: '_ledger',
-  /**
-   * A request to the leader for a membership change (`cluster/membership-changes.ts`). Never written to a log.
-   */
+  /** Asks the leader to change members (`cluster/membership-changes.ts`). Never in a log. */
   membership: '_membership',
-  /**
-   * A question to the leader: who are the members, and which learners have caught up (`members-answer.ts`)? Never
-   * written to a log.
-   */
+  /** Asks the leader for members and caught-up learners (`members-answer.ts`). Never in a log. */
   members: '_members',
 } as const;
 

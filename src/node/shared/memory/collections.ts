@@ -12,14 +12,17 @@ const promptBytes = 100_663_296;
 
 let collector: Collector | undefined;
 
-/** Blocks until it is done: a few milliseconds for the young generation, and about a second per GiB for the whole heap. */
+/** Blocks for a few milliseconds (young generation), or about a second per GiB (whole heap). */
 export function collectNow(part: 'young' | 'all'): void {
   collector ??= exposedCollector();
   if (part === 'young') collector({ type: 'minor' });
   else collector();
 }
 
-/** Starts a collection that runs beside the program. V8 has no call for that. The buffer is never touched, so it takes no memory. */
+/**
+ * Starts a concurrent collection. V8 has no call for that, so this allocates a large buffer, which
+ * is never touched and therefore takes no memory.
+ */
 export function collectSoon(): void {
   try {
     void new ArrayBuffer(promptBytes);
@@ -30,8 +33,8 @@ export function collectSoon(): void {
 }
 
 /**
- * V8 aborts after four collections in a row that leave 80 % of the heap in use. A restore must get further than that to learn
- * whether its state fits, and ends by itself if it does not.
+ * V8 aborts after four collections in a row that leave 80 % of the heap in use. A restore must get
+ * past that point to learn whether its state fits, and gives up by itself if the state does not.
  */
 export function tolerateFullHeap(isTolerated: boolean): void {
   const flag = 'detect-ineffective-gcs-near-heap-limit';

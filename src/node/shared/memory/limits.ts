@@ -31,7 +31,7 @@ export function fullnessOf(figures: Figures): Partial<Record<MemoryLimit, number
   };
 }
 
-/** The smallest limit of the heap at which a node with this use is just full. */
+/** The heap limit at which a node with this use would just count as full. */
 function heapNeeded(heapBytes: number, spareHeapBytes: number): number {
   return Math.max(
     heapBytes / memoryShares.heapFull,
@@ -39,7 +39,7 @@ function heapNeeded(heapBytes: number, spareHeapBytes: number): number {
   );
 }
 
-/** The limit that the process is about to reach, if there is one. @param imminentBytes what it will allocate at once */
+/** The limit that the process reaches, if any, when it allocates `imminentBytes` at once. */
 export function exhaustedLimit(
   reading: MemoryReading,
   imminentBytes: number,

@@ -1,5 +1,6 @@
-// Measures the memory of this thread, for all its nodes. Far from the limits it only watches V8's own collections. Near them it
-// asks for more, because V8 may let the heap grow by half of the remaining room between two of its own.
+// Measures the memory of this thread, for all its nodes. Far from the limits, the gauge only
+// watches V8's own collections. Near the limits it asks for more collections, because between two
+// of its own V8 may let the heap grow by half of the remaining room.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
@@ -13,19 +14,22 @@ import { fileBackedBytes, heapUse, ownHeapLimit, residentLimit } from './process
 
 /** Up to this size a heap is collected at once, which takes a few ticks at most. */
 const smallHeapBytes = 134_217_728;
-/** A collection that was asked for is followed by a pause of so many times its duration. */
+/** After a requested collection, the gauge pauses for this many times the collection's duration. */
 const pauseFactor = 10;
-/** The pause ends early at this fullness with the garbage, if the heap has grown by this share since the last collection. */
+/**
+ * The pause ends early at this fullness, garbage included, if the heap has grown by
+ * `growthShareMin` since the last collection.
+ */
 const urgentFullness = 1.03;
 const growthShareMin = 0.01;
-/** The shortest pause of a node that is short of memory: the application may free some at any time. */
+/** The shortest pause while writes are refused. The application may free memory at any time. */
 const refusingPauseMs = 1_000;
-/** A collection beside the program that has not ended by then is done at once. */
+/** If a concurrent collection takes longer than this, a blocking collection replaces it. */
 const collectionMsMax = 20_000;
 /** A low guess at V8's speed, to tell when one of its own collections began. */
 const markedBytesPerMs = 262_144;
 const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
-/** Between two looks at what the system tells in files. */
+/** The time between two readings of the system's files about memory. */
 const systemPauseMs = 1_000;
 
 let gauge: MemoryGauge | undefined;
@@ -38,12 +42,12 @@ export function processGauge(): MemoryGauge {
 /** What the last full collection has shown. */
 interface Collection {
   readonly heapBytes: number;
-  /** The share of the heap's growth before it that has survived it. */
+  /** The share of the heap's growth before the collection that has survived. */
   readonly survivingShare: number;
-  /** It ran at once and outside a snapshot. Any other may have kept garbage that was still in use when it began. */
+  /** It blocked, outside a snapshot. Other collections may keep what died while they ran. */
   readonly isExact: boolean;
   readonly endedAtMs: number;
-  /** Of the last one that was asked for. */
+  /** The duration of the last requested collection. */
   readonly durationMs: number;
 }
 
@@ -51,20 +55,20 @@ class ProcessGauge implements MemoryGauge {
   readonly #heapLimitBytes = ownHeapLimit();
   #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
   #last: Collection | undefined;
-  /** The most that the heap has held since then, with its garbage. */
+  /** The most that the heap has held since the last collection, garbage included. */
   #peakBytes = 0;
-  /** The spare heap when it was last in use. */
+  /** The spare heap that the last snapshot used. */
   #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
-  /** When a restore last had much of the heap, if that was recently. */
+  /** When a restore last ran with half of the heap in use, if that was recent. */
   #restoredAtMs: number | undefined;
-  /** When the collection that is under way was asked for. */
+  /** When the running collection was requested. */
   #askedAtMs: number | undefined;
 
   constructor() {
     new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) {
         const { kind } = (entry as { readonly detail?: { readonly kind?: number } }).detail ?? {};
-        // A collection at once was measured when it ended, without the garbage of later.
+        // A blocking collection was already measured at its end, before new garbage arose.
         const isNew = entry.startTime > (this.#last?.endedAtMs ?? 0);
         if (kind === constants.NODE_PERFORMANCE_GC_MAJOR && isNew) this.#noteCollection();
       }
@@ -79,11 +83,11 @@ class ProcessGauge implements MemoryGauge {
     if (isInUse || this.#spare.isInUse)
       this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
     this.#followRestore(phase, withGarbage(reading));
-    // A collection would not show what stays.
+    // During a snapshot, a collection would not show how much memory stays in use.
     if (isInUse) return reading;
     if (this.#tryCollect(reading, needs))
       return phase === 'restoring' ? withGaps(this.#reading(needs)) : this.#reading(needs);
-    // Nearly all that a restore allocates stays, so it takes its next step by the worst case.
+    // Nearly all that a restore allocates stays, so its next step assumes the worst case.
     const worst = phase === 'restoring' ? withGarbage(reading) : reading;
     return exhaustedLimit(worst, bytes) === undefined ? worst : reading;
   }
@@ -122,7 +126,7 @@ class ProcessGauge implements MemoryGauge {
     if (this.#last === undefined) return this.#heapLimitBytes / 2;
     const { heapBytes, survivingShare } = this.#last;
     if (this.#askedAtMs === undefined) return heapBytes;
-    // A large heap takes seconds to collect, and a state that has been growing goes on meanwhile.
+    // A large heap takes seconds to collect, and a growing state keeps growing meanwhile.
     const expectedBytes = heapBytes + survivingShare * (usedBytes - heapBytes);
     return Math.max(
       heapBytes,
@@ -176,7 +180,7 @@ class ProcessGauge implements MemoryGauge {
     const usedBytes = usedHeap();
     const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#last ?? {};
     const begunAtMs = this.#askedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
-    // Otherwise every checkpoint of a large state would make the node look full.
+    // A snapshot's spare heap is subtracted, or every large checkpoint would look like a full node.
     const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
     const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
     const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
@@ -193,14 +197,14 @@ class ProcessGauge implements MemoryGauge {
   }
 }
 
-/** As if all that is in the heap now stayed. */
+/** The reading if none of the present heap were garbage. */
 function withGarbage(reading: MemoryReading): MemoryReading {
   const heapBytes = usedHeap();
   const residentBytes = reading.residentBytes + heapBytes - reading.heapBytes;
   return { ...reading, heapBytes, residentBytes };
 }
 
-/** V8 applies its limit to whole pages. When they are nearly all taken by a full heap, the gaps in them count as used. */
+/** V8 limits whole pages. When a full heap has taken nearly all, their gaps count as used. */
 function withGaps(reading: MemoryReading): MemoryReading {
   const { heapBytes, heapLimitBytes } = reading;
   if (heapBytes < gapShares.heapMin * heapLimitBytes) return reading;

@@ -1,4 +1,4 @@
-// The limits of this process: that of V8's old generation, and that of its container or machine.
+// The memory limits of this process: V8's old generation, and the container or machine.
 
 import { readFileSync } from 'node:fs';
 import { freemem, totalmem } from 'node:os';
@@ -7,7 +7,7 @@ import { getHeapStatistics } from 'node:v8';
 import { resourceLimits } from 'node:worker_threads';
 
 const mib = 1_048_576;
-/** The most that V8 gives its young generation by default: 3 semi-spaces, each a 64th of the old generation. */
+/** V8's default limit for its young generation: 3 semi-spaces, each a 64th of the old one. */
 const defaultYoung = { share: 3 / 67, bytesMax: 192 * mib } as const;
 
 export interface HeapFacts {
@@ -15,13 +15,16 @@ export interface HeapFacts {
   readonly totalLimitBytes: number;
   /** The flags of Node.js in the order in which it reads them. */
   readonly flags: string;
-  /** Of the container or machine. */
+  /** The memory of the container or machine. */
   readonly memoryBytes: number;
-  /** Known in a worker thread. */
+  /** The limit of the young generation, which only a worker thread knows. */
   readonly youngMib: number | undefined;
 }
 
-/** Bun has no V8. Its heap has no limit; it makes one up for `getHeapStatistics`, and walks the whole heap in each call. */
+/**
+ * Bun has no V8 and no heap limit. Its `getHeapStatistics` invents a limit, and walks the whole
+ * heap in each call.
+ */
 const hasV8 = process.versions.bun === undefined;
 
 /** The bytes of this thread's objects, with garbage, and of the pages that hold them. */
@@ -45,7 +48,10 @@ export function ownHeapLimit(): number {
   });
 }
 
-/** V8 tells only the sum with its young generation, which holds no lasting data: 256 MiB for an old generation of 64. */
+/**
+ * V8 reports only the sum of both generations, such as 256 MiB for an old generation of 64 MiB. The
+ * young generation holds no lasting data, so it must not count.
+ */
 export function oldGenerationLimit(facts: HeapFacts): number {
   const { totalLimitBytes, memoryBytes } = facts;
   const flags = facts.flags.replaceAll('_', '-');
@@ -68,14 +74,14 @@ export function oldGenerationLimit(facts: HeapFacts): number {
   );
 }
 
-/** What this process may have in all. Other processes on the machine lower it. */
+/** The most memory that this process may have. Other processes on the machine lower the limit. */
 export function residentLimit(residentBytes: number): number {
   // Other systems count their caches as used.
   const leftBytes = process.platform === 'linux' ? residentBytes + freemem() : Infinity;
   return Math.min(containerBytes(), leftBytes);
 }
 
-/** The resident pages that belong to files, such as the program itself. The system takes them back when memory is short. */
+/** Resident pages of files, such as the program. The system reclaims them if memory is short. */
 export function fileBackedBytes(): number {
   try {
     const [, kib = 0] =

@@ -2,7 +2,7 @@
 
 import type { DurationName } from '../api/metrics.ts';
 
-/** Is told once how a call has ended. Never throws. */
+/** Is told once how a call has ended. Its methods never throw. */
 interface Ending {
   readonly succeed: (result: unknown) => void;
   readonly fail: (error: unknown) => void;
@@ -21,7 +21,7 @@ export interface WriteTrace extends Ending {
 }
 
 export interface Sampler {
-  /** For the calls that are neither timed nor traced. */
+  /** The shared probe of the calls that are neither timed nor traced. */
   readonly counting: Probe;
   /** Calls that have begun since the last tick. */
   callCount: number;
@@ -33,7 +33,7 @@ export interface Instruments {
   close(): void;
 }
 
-/** What the application has registered with OpenTelemetry. Only their identities are used. */
+/** What the application has registered with OpenTelemetry. They are only compared by identity. */
 export interface Providers {
   readonly metrics?: unknown;
   readonly trace?: unknown;
@@ -43,7 +43,7 @@ export interface Providers {
 export interface Telemetry {
   readonly writes: Sampler;
   readonly reads: Sampler;
-  /** Those for which the next two were made. */
+  /** The providers for which `traceWrite` and `instruments` were made. */
   providers: Providers;
   traceWrite: (() => WriteTrace | undefined) | undefined;
   instruments: Instruments | undefined;

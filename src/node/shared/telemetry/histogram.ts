@@ -1,5 +1,5 @@
-// Durations in fixed buckets. All histograms have the same bounds, so those of different nodes and times can be added and
-// subtracted.
+// Counts durations in fixed buckets. All histograms have the same bounds, so histograms of
+// different nodes and times can be added and subtracted.
 
 import type { Histogram } from '../api/metrics.ts';
 

@@ -9,9 +9,9 @@ import type { Probe, Sampler, Telemetry, WriteTrace } from '../state/telemetry.t
 import { addDuration } from './histogram.ts';
 import { newMeters } from './meters.ts';
 
-/** Writes, and reads, that are all timed after each tick. */
+/** After each tick, this many writes and this many reads are all timed. */
 export const timedPerTick = 5;
-/** Of further calls, one in so many is timed. A prime, so that callers who go round in a cycle all get their turn. */
+/** One in so many further calls is timed. It is prime, so that no caller in a cycle is missed. */
 export const timedStride = 1_009;
 
 export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
@@ -38,7 +38,10 @@ export function readProbe(shared: Shared): Probe {
   return takeTurn(reads) ? timed(shared, 'read', reads.counting) : reads.counting;
 }
 
-/** Ends the probe with `outcome`. That counts as handled from then on, so await it or return it from an `async` function. */
+/**
+ * Ends the probe with `outcome`. A rejection of `outcome` then counts as handled, so await it or
+ * return it from an `async` function.
+ */
 export function probed<Result>(probe: Probe, outcome: Promise<Result>): Promise<Result> {
   outcome.then(probe.succeed, probe.fail);
   return outcome;
@@ -80,7 +83,7 @@ function takeTurn(sampler: Sampler): boolean {
   return count <= timedPerTick || count % timedStride === 0;
 }
 
-/** Failures are not timed: quick refusals would hide that the other calls are slow. */
+/** Failures are not timed, because quick refusals would hide that the other calls are slow. */
 function timed(shared: Shared, name: DurationName, { succeed, fail }: Probe): Probe {
   const startMs = nowMs(shared);
   return {

@@ -1,5 +1,5 @@
-// One span for a write, from its call to its result, with an event for each step on the way. The span has no key, data or
-// message of an error: they may be confidential.
+// One span for a write, from its call to its result, with an event for each step on the way. Keys,
+// data and error messages may be confidential, so the span has none of them.
 
 import type * as Api from '@opentelemetry/api';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -14,7 +14,7 @@ export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {
   readonly node: { readonly tickCount: number };
 };
 
-/** For writes outside of any trace. Under load, a span costs more than its write. */
+/** Limits the spans of writes outside any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
 
 /** Constants of the API, which all its copies share: the key of a context's span, `TraceFlags.SAMPLED`, `SpanStatusCode.ERROR`. */
@@ -79,7 +79,7 @@ function failureOf(error: unknown): Api.Attributes {
   };
 }
 
-/** The start and end of a span run samplers and processors of the application. Their exceptions must not stop a replica. */
+/** Spans run the application's samplers and processors, whose errors must not stop a replica. */
 function guarded<Result>(shared: Observed, step: () => Result): Result | undefined {
   try {
     return step();

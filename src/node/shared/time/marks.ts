@@ -1,13 +1,17 @@
-// The time that a node stores with every write. A mark never goes back, also across restarts: it tells an older copy of a data
-// directory from the newest one, and numbers requests. It is the timestamp of that moment, unless timestamps were set back after
-// a wrong clock. Until they have caught up with the marks, the store has both. So it has while nobody has confirmed the clock with
-// which a node has started: a second start must not take that time for one that the log has reached.
+// A mark is the time that a node stores with every write. Marks never go back, even across
+// restarts: they tell an older copy of a data directory from the newest one, and they number
+// requests.
+//
+// A mark is normally the present timestamp. In two cases the store keeps a lower timestamp beside
+// the mark. One is after a wrong clock has set the timestamps back, until they have caught up with
+// the marks. The other is while no peer has confirmed the clock with which the node has started:
+// the next start must not mistake that clock's time for one that the log has reached.
 
 import type { Clock, HybridClock, Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs, timestampWallMs } from '../../../time/timestamp.ts';
 import { decodeNumber, encodeNumber, metaKeys } from '../formats/meta.ts';
 
-/** Marks that are ahead of the timestamps count on from here. */
+/** While marks are ahead of the timestamps, they count on from this mark. */
 export interface LeadingMark {
   mark: Timestamp;
   /** On the monotonic clock. */
@@ -15,7 +19,7 @@ export interface LeadingMark {
 }
 
 export interface StoredTime {
-  /** New timestamps are above it. */
+  /** New timestamps are above this one. */
   readonly floor: Timestamp;
   /** The last mark, if it is above `floor`. */
   readonly leadingMark: Timestamp | undefined;
@@ -29,9 +33,9 @@ interface Marking {
   readonly start: { readonly floor: Timestamp; readonly use: string } | undefined;
 }
 
-/** Slower than time, so that timestamps catch up; faster than a node can make requests. */
+/** Slower than time, so that timestamps catch up, but faster than a node can make requests. */
 const leadingMarksPerMs = timestampsPerMs / 4;
-/** For the requests that the last start made after its last write. */
+/** Room for the requests that the previous run made after its last write. */
 const restartMarks = 2 ** 32;
 
 /**
@@ -69,7 +73,7 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   return mark;
 }
 
-/** The metadata of `writeMark` is stored. */
+/** Called when the metadata of `writeMark` is stored. */
 export function noteMarkStored(
   time: Marking,
   meta: ReadonlyMap<string, Uint8Array | undefined>,
@@ -77,7 +81,7 @@ export function noteMarkStored(
   time.hasSecondTime = meta.get(metaKeys.clockSetBack) !== undefined;
 }
 
-/** Keeps the marks where they are; to be called before timestamps are set back. */
+/** Keeps the marks from going back. Call it before timestamps are set back. */
 export function keepMarks(time: Marking): void {
   const mark = Math.max(time.hybrid.now(), nextLeadingMark(time));
   time.leadingMark = { mark, sinceMs: time.clock.monotonicMs() };

@@ -1,5 +1,5 @@
-// How long ago something happened, at most. Leases and bounded reads rely on this, and on no other node's time of day
-// (docs/internals/reads.md).
+// An upper bound on how long ago something happened. Leases and bounded reads rely on this bound,
+// and never on another node's time of day (docs/internals/reads.md).
 
 import type { Clock } from '../../../ports/clock.ts';
 

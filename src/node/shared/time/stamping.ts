@@ -1,5 +1,5 @@
-// When a node may give timestamps, how it takes those of its peers, and how its time is moved. `control/time` decides on the
-// moves, by comparing the wall clocks.
+// When a node may give timestamps, how it merges the timestamps of its peers, and how its time is
+// moved. `control/time` decides on the moves, by comparing the wall clocks.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -29,8 +29,9 @@ export function mergeTimestamp({ time, observe }: Timed, from: NodeId, timestamp
 }
 
 /**
- * Whether a leader may give entries their timestamps. It may not while a peer disputes the time with which this node has
- * started and the clocks are not compared yet: either of the two may be hours off.
+ * Whether a leader may give entries their timestamps. The leader must wait while a peer disputes
+ * the time with which this node has started and the clocks are not compared yet, because either
+ * clock may be hours off.
  */
 export function mayStamp({ time: { start, clock }, settings }: Timed): boolean {
   if (start === undefined || start.use === 'stamped') return true;
@@ -43,19 +44,19 @@ export function mayStamp({ time: { start, clock }, settings }: Timed): boolean {
   return true;
 }
 
-/** A frame with the time `peerMs` disagrees with this node's time. */
+/** Notes that a frame with the time `peerMs` disagrees with this node's time. */
 export function disputeStart({ start }: Timekeeping, peerMs: number): void {
   if (start === undefined) return;
   start.disputedMs = Math.min(start.disputedMs ?? peerMs, peerMs);
   if (start.check === 'undisputed') start.check = 'disputed';
 }
 
-/** A peer has told its wall clock. */
+/** Notes that a peer has reported its wall clock. */
 export function noteCompared({ start }: Timekeeping): void {
   if (start !== undefined) start.check = 'compared';
 }
 
-/** Another node agrees with this node's time. */
+/** Notes that another node agrees with this node's time. */
 export function confirmStart(time: Timekeeping): void {
   time.start = undefined;
 }

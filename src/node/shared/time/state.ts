@@ -6,7 +6,10 @@ import { type SteadyClock, steadyClock } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { type LeadingMark, type StoredTime, startingMark } from './marks.ts';
 
-/** A node does not merge a timestamp that is further ahead of its time than this, and abandons its own timestamps if they are. */
+/**
+ * A peer's timestamp that is further ahead of the node's time than this is not merged. If the
+ * node's own timestamps are that far ahead, it abandons them.
+ */
 export const driftMsMax = 60_000;
 
 export interface Timekeeping {
@@ -19,13 +22,13 @@ export interface Timekeeping {
   hasSecondTime: boolean;
   /** Present until another node has agreed with the time with which this one started. */
   start: UnconfirmedStart | undefined;
-  /** The last jump of this machine's wall clock. `atMs` is on the monotonic clock, as is `heldUntilMs`. */
+  /** The last jump of this machine's wall clock. `atMs` and `heldUntilMs` are monotonic times. */
   jump: { readonly byMs: number; readonly atMs: number } | undefined;
   /** How often the time was moved since the start. */
   stepCount: number;
 }
 
-/** The time with which a node has started, while no other node has agreed with it. Both stages only advance. */
+/** The time of a node's start, until another node agrees. `check` and `use` only advance. */
 interface UnconfirmedStart {
   /** Not below any timestamp of earlier starts. */
   readonly floor: Timestamp;
