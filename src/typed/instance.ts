@@ -1,10 +1,10 @@
-// One replica's side of a typed machine: its state, and the ways by which it reports to its node.
+// One replica of a typed machine: its state, and the callbacks by which it reports to its node.
 
 import type { Observer } from '../ports/observer.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 
-/** An error from `apply` that no program throws to refuse a command, such as a TypeError, or a result that is not data. */
+/** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
 export interface ApplyBug {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
@@ -15,10 +15,10 @@ export interface ApplyBug {
 export interface Instance<State> {
   readonly machine: object;
   state: State;
-  /** The log of its node. */
+  /** The node's logger. */
   observe?: Observer;
-  /** Throws MEMORY_FULL if the heap has no room for a caller's copy, which is about to allocate so many bytes at once. */
+  /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */
   checkHeap?: (imminentBytes: number) => void;
-  /** Its node logs and counts each. */
+  /** Lets the node log and count each bug. */
   onBug?: (bug: ApplyBug) => void;
 }

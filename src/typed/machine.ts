@@ -1,11 +1,13 @@
-// Makes a state machine of bytes from one of commands and results. The node knows nothing of types: it gets an
-// ordinary `StateMachine`, and `handles.ts` stands between it and the caller.
+// Turns a machine of commands and results into a state machine of bytes. The node knows nothing of
+// types: it gets an ordinary `StateMachine`, and `typed-handles.ts` stands between the node and the
+// caller.
 
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import type { ProposalInput, SnapshotData, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { outcomeOf, passes } from './commands/commands.ts';
-import { outcomeCodec, reasonOf } from './commands/outcome.ts';
+import { outcomeCodec } from './commands/outcome.ts';
+import { reasonOf } from './commands/thrown.ts';
 import { jsonCodec } from './data/json-codec.ts';
 import { lettingGo } from './data/steps.ts';
 import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
@@ -14,34 +16,35 @@ import { decodeFocus } from './state/outline.ts';
 import { codecStore, type StateStore, tableStore } from './state/state-store.ts';
 import { dataCodec } from './table/data-codec.ts';
 
-/** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
+/** A typed state machine. Pass it as the option `stateMachine`, and to get typed handles. */
 export interface Machine<State, Command, Result, Queries = unknown> {
-  /** Creates the state machine of one replica. @throws INVALID_OPTION the first state cannot be stored */
+  /** Creates one replica's machine. @throws INVALID_OPTION the initial state cannot be stored */
   (partitionId?: PartitionId): StateMachine & { readonly state: State };
   readonly definition: MachineDefinition<State, Command, Result, Queries>;
   /** The entry for a command. @throws INVALID_ARGUMENT `check` or the codec refuses it */
   encode(command: Command): ProposalInput;
-  /** The command in an entry. Throws if it has none. */
+  /** The command in an entry. Throws if the entry is not a command. */
   decode(entry: ProposalInput): Command;
 }
 
-/** An instance has no state while it is restored, so that the old and the new one are never held together. */
+/** During a restore there is no state, so that the old and the new state are never both held. */
 export interface RestorableInstance<State> extends Instance<State> {
-  /** Set while there is no state. It stays, rejected, if the restore fails. */
+  /** Set while there is no state. If the restore fails, the rejected promise stays. */
   restoring?: Promise<void> | undefined;
 }
 
-/** A property rather than a table beside the machines, so that it survives `{ ...machine }`. All copies of the package know it. */
+/** A property, so that it survives `{ ...machine }`. All copies of the package share the key. */
 export const instanceKey: unique symbol = Symbol.for('kommander.instance');
 const commandType = 'command';
 /**
- * A new state is encoded on trial after 1, 2, 4, … commands up to this number. So one that cannot be stored fails in the
- * application's first test, and not at its first checkpoint.
+ * A new state is encoded on trial after 1, 2, 4, … commands, up to this number. A state that cannot
+ * be stored thus fails in the application's first test, and not at its first checkpoint.
  */
 const trialCountMax = 64;
 
 /**
- * Defines a state machine in terms of commands and results. Encoding and snapshots are done for it.
+ * Defines a state machine in terms of commands and results. The library encodes them, and takes the
+ * snapshots.
  *
  * @throws INVALID_OPTION
  */
@@ -68,7 +71,7 @@ export function defineMachine<State extends object, Command, Result, Queries>(
     },
     decode({ type, data }: ProposalInput) {
       if (type !== commandType) throw new Error(`its type is "${type}", not "${commandType}"`);
-      // A codec may keep its bytes, and these are a view of the log.
+      // The bytes are a view of the log, and a codec may keep them, so it gets a copy.
       return codec === undefined
         ? (jsonCodec.decode(data) as Command)
         : codec.decode(new Uint8Array(data));
@@ -103,10 +106,10 @@ function stateMachineOf<State extends object, Command, Result>(
     stateCodec === undefined
       ? tableStore<State>(compare !== false)
       : codecStore(stateCodec, compare);
-  /** Since the state was made or restored. */
+  /** The commands applied since the state was created or restored. */
   let appliedCount = 0;
   let isNew = true;
-  // As if from a snapshot: `initial` may have used objects that all partitions would share.
+  // The state is copied, because `initial` may return objects that all partitions would share.
   instance.state = store.first(instance.state);
   return {
     [instanceKey]: instance,
@@ -173,7 +176,7 @@ async function restore<State>(
   instance.restoring = undefined;
 }
 
-/** The node admits no read during a restore, but one that it has admitted may arrive just after the restore began. */
+/** Waits for a restore, which may begin just after the node has admitted a read. */
 function whenWhole<Answer>(
   instance: RestorableInstance<unknown>,
   look: () => Answer,

@@ -1,16 +1,17 @@
-// Runs the application's functions for one command: `check` before it is written, and `apply` on every replica.
+// Runs the application's functions for one command: `check` before the command is written, and
+// `apply` on every replica.
 
 import { types } from 'node:util';
 import { watch } from '../../base/thenables.ts';
 import type { CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
+import { copyOf } from '../data/copy.ts';
 import type { MachineDefinition } from '../definition.ts';
 import type { Instance } from '../instance.ts';
-import { copyOf } from '../table/data-codec.ts';
 import { type Bug, codeOf, failureOf } from './outcome.ts';
 import { errorClassOf, isError, reasonOf } from './thrown.ts';
 import { objectionIn } from './verdict.ts';
 
-/** The language throws these for a mistake in a program. */
+/** The errors that JavaScript throws for a mistake in a program. */
 const bugClasses: readonly unknown[] = ['TypeError', 'RangeError', 'ReferenceError'];
 
 /** How the message of a failure begins, by the step that has thrown. */
@@ -21,7 +22,8 @@ const problems: Readonly<Record<Bug, string>> = {
 };
 
 /**
- * Whether `check` lets a command through. The `parse` of a schema returns the command, which may be 0, empty or null.
+ * Whether `check` lets a command through. A falsy verdict passes if it is the command itself,
+ * because the `parse` of a schema returns the command, which may be 0, empty or null.
  *
  * @throws what `check` throws, and the error in a report such as `{ success: false }`
  */
@@ -40,7 +42,7 @@ export function passes<Command>(
   return verdict === undefined || Boolean(verdict) || (verdict === command && verdict !== false);
 }
 
-/** Applies an entry. @returns its result or its failure @throws what must stop the replica */
+/** Applies an entry. @returns its result or failure @throws what must stop the replica */
 export function outcomeOf<State, Command, Result>(
   machine: {
     readonly definition: MachineDefinition<State, Command, Result>;
@@ -55,12 +57,13 @@ export function outcomeOf<State, Command, Result>(
   try {
     const command = machine.decode(entry);
     step = 'apply';
-    // Without `restored`, which differs between replicas and must not get into a state.
+    // `restored` is left out: it differs between replicas, and must not get into a state.
     const result = apply(state, command, { partitionId, index, term, timestamp });
     step = 'result';
     // A promise is refused below; its rejection must not end the process too.
     if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
-    // A result may be a part of the state, which later commands change, and which the caller must not change.
+    // The result is copied, because it may be a part of the state: later commands would change it,
+    // and the caller must not.
     return resultCodec === undefined
       ? copyOf(result)
       : resultCodec.decode(resultCodec.encode(result));
@@ -75,7 +78,7 @@ export function outcomeOf<State, Command, Result>(
   }
 }
 
-/** Another replica may have more stack or memory, and would then have another state. */
+/** Whether stack or memory ran out. A replica with more of them would reach another state. */
 function isExhaustion(error: unknown): boolean {
   return (
     errorClassOf(error) === 'RangeError' &&
@@ -83,7 +86,7 @@ function isExhaustion(error: unknown): boolean {
   );
 }
 
-/** The error itself if a log can read its name, message and stack, or else one with its message. */
+/** The error if a logger can read its name, message and stack; else a copy of its message. */
 function reportable(thrown: unknown): Error {
   try {
     const parts = isError(thrown) ? [thrown.name, thrown.message, thrown.stack ?? ''] : [undefined];

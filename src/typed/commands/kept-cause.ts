@@ -1,6 +1,7 @@
-// The plain data of what `apply` has thrown, as JSON of a bounded size, and the value that a repetition gets from it.
-// Equal errors give equal JSON on every replica: stacks are left out, and so are getters, apart from those for the name,
-// the message and the code. The format: docs/internals/typed-format.md.
+// Keeps the plain data of what `apply` has thrown as JSON of a bounded size, and rebuilds a value
+// from that JSON for a repeated write. Equal errors give equal JSON on every replica: stacks are
+// left out, and so are all getters but those for name, message and code.
+// docs/internals/typed-format.md describes the format.
 
 import { types } from 'node:util';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -8,15 +9,15 @@ import { FreeKommanderError } from '../../base/errors.ts';
 import { builtInOf } from '../data/json-codec.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
-/** What JSON has stands for itself. Any other value is `{ $: kind, value }`, and so is an object with the key `$`. */
+/** A JSON value stands for itself. Any other, or one with a key `$`, is `{ $: kind, value }`. */
 export type Kept = string | number | boolean | null | readonly Kept[] | KeptFields;
 type KeptFields = { readonly [name: string]: Kept };
 
-/** The size of a cause besides its message. A character or byte counts 1, and every value `valueSize` more. */
+/** The limit of a cause without its message: 1 per character or byte, `valueSize` per value. */
 export const causeSizeMax = 16_384;
 const valueSize = 8;
 const depthMax = 16;
-/** Of the thrown value itself. Each may be walked up to `causeSizeMax` before it turns out to be too large. */
+/** The properties kept of the thrown value. Each may cost a walk of up to `causeSizeMax`. */
 const propertiesMax = 64;
 const namedProperties = ['name', 'message', 'code'];
 const errorClasses = [TypeError, RangeError, ReferenceError, SyntaxError, URIError, EvalError];
@@ -24,11 +25,11 @@ const errorClasses = [TypeError, RangeError, ReferenceError, SyntaxError, URIErr
 interface Walk {
   /** What is left of `causeSizeMax`; negative once the value has turned out to be too large. */
   room: number;
-  /** The objects around the present value. */
+  /** The objects that contain the present value, outermost first. */
   readonly path: object[];
 }
 
-/** Leaves out what is not data or closes a cycle, and each property of `thrown` that does not fit as a whole. */
+/** Leaves out what is not data or closes a cycle, and each property that does not fit whole. */
 export function keptCause(thrown: unknown): Kept | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
   const walk: Walk = { room: causeSizeMax, path: [] };
@@ -36,7 +37,7 @@ export function keptCause(thrown: unknown): Kept | undefined {
   return walk.room < 0 ? undefined : kept;
 }
 
-/** A new value each time. An error has the nearest class that every program knows. @throws MalformedBytesError */
+/** Builds a new value. Errors get the nearest built-in class. @throws MalformedBytesError */
 export function causeIn(kept: unknown, depth = 0): unknown {
   if (typeof kept !== 'object' || kept === null) return kept;
   // The entries of a Map are a level of their own.
@@ -49,7 +50,7 @@ export function causeIn(kept: unknown, depth = 0): unknown {
     const error = withFields(emptyError(kind), hidden, { depth, enumerable: false });
     withFields(error, value, { depth, enumerable: true });
     const name = typeof error.name === 'string' ? error.name : kind;
-    // A stack of this place would mislead.
+    // The stack of this function would mislead.
     return Object.defineProperty(error, 'stack', { value: `${name}: ${reasonOf(error)}` });
   }
   if (!Array.isArray(value)) return typeof value === 'string' ? simpleIn(kind, value) : undefined;
@@ -106,7 +107,8 @@ function keptObject(object: object, walk: Walk): Kept | undefined {
   }
   const prototype: unknown = Object.getPrototypeOf(object);
   const isPlain = prototype === null || builtInOf(prototype) === 'Object';
-  // A refusal may be of a class that is no error. Further inside, an instance is more likely a connection than data.
+  // The thrown value may be an instance of any class. An instance deeper inside is more likely a
+  // connection than data.
   if (!isPlain && walk.path.length > 1) return undefined;
   const { value, hidden } = keptProperties(object, walk, !isPlain);
   const fields = { ...hidden, ...value };
@@ -122,7 +124,7 @@ function keptItems(items: Iterable<unknown>, walk: Walk): Kept[] {
   return kept;
 }
 
-/** @returns the enumerable properties as `value`, and the others, which only an instance keeps, as `hidden` */
+/** @returns the enumerable properties as `value`, and the others of an instance as `hidden` */
 function keptProperties(
   object: object,
   walk: Walk,
@@ -130,7 +132,7 @@ function keptProperties(
 ): { readonly value: KeptFields; readonly hidden: KeptFields } {
   const isThrown = walk.path.length === 1;
   const ownNames = isInstance ? Object.getOwnPropertyNames(object) : Object.keys(object);
-  // The named ones come first, so that there is room for them.
+  // Name, message and code come first, so that there is room for them.
   const first = isInstance || isThrown ? namedProperties : [];
   const names = new Set([...first, ...ownNames.slice(0, isThrown ? propertiesMax : causeSizeMax)]);
   if (isInstance || isThrown) names.delete('stack');

@@ -1,5 +1,6 @@
-// What a command has led to: its result, or a failure. To the node both are results, so a failure is kept for
-// repetitions and sent to other nodes like any other. Only the typed handle turns it into a rejection.
+// The outcome of a command is its result or a failure. To the node both are results, so a failure
+// too is kept for repeated writes and sent to other nodes. Only the typed handle turns a failure
+// into a rejection.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { recogniseCopies } from '../../base/copies.ts';
@@ -16,8 +17,6 @@ import { jsonIn } from '../data/json-codec.ts';
 import { causeIn, type Kept, keptCause } from './kept-cause.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
-export { reasonOf };
-
 interface ErrorFacts {
   readonly code: ErrorCode;
   readonly message: string;
@@ -26,13 +25,13 @@ interface ErrorFacts {
   readonly cause?: Kept | undefined;
 }
 
-/** Where a program is wrong: in `apply`, in the result that it returns, or in an entry that is no command. */
+/** Where a program is wrong: in `apply`, in its result, or in an entry that is no command. */
 export type Bug = 'apply' | 'result' | 'entry';
 
-/** The outcome of a command that has failed. Clients of the network get it as `{ "error": … }`. */
+/** The outcome of a failed command. Clients on the network get it as `{ "error": … }`. */
 export class Failure {
   readonly error: ErrorFacts;
-  /** What was thrown, with its class and stack, or else what `error.cause` has kept of it. */
+  /** The thrown value with its class and stack, or the value rebuilt from `error.cause`. */
   readonly #cause: unknown;
 
   constructor(error: ErrorFacts, cause?: unknown) {
@@ -97,7 +96,7 @@ export function resultOf<Result>(outcome: unknown): Result {
 
 const tags = { result: 0, failure: 1 } as const;
 
-/** One byte that tells which it is, then the result in `results`, or the failure as JSON. */
+/** Encodes a tag of one byte, then the result with `results`, or the failure as JSON. */
 export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
   return {
     encode: (outcome) =>

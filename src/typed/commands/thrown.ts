@@ -1,5 +1,5 @@
-// Looks at what the application has thrown, which may be any value of any realm. Nothing here throws: an error at this
-// place would stop every replica.
+// Inspects what the application has thrown, which may be any value of any realm. No function here
+// throws, because an error at this place would stop every replica.
 
 import { types } from 'node:util';
 import { builtInOf } from '../data/json-codec.ts';
@@ -8,7 +8,7 @@ import { builtInOf } from '../data/json-codec.ts';
 export const messageLengthMax = 16_384;
 const prototypesMax = 64;
 
-/** A property, also an inherited one or that of a getter; undefined if reading it throws. */
+/** Reads a property, even an inherited one or a getter; undefined if reading throws. */
 export function propertyOf(thrown: unknown, name: string): unknown {
   try {
     return (thrown as Record<string, unknown> | undefined)?.[name];
@@ -25,12 +25,12 @@ export function reasonOf(thrown: unknown): string {
   return message.length > messageLengthMax ? `${message.slice(0, messageLengthMax - 1)}…` : message;
 }
 
-/** Unlike `instanceof Error`, it holds for the errors of another realm. Jest runs tests in one. */
+/** Unlike `instanceof Error`, this accepts errors of another realm, such as a test in Jest. */
 export function isError(value: unknown): value is Error {
   return errorClassOf(value) !== undefined;
 }
 
-/** The nearest of the language's own classes that an error inherits from, such as `TypeError`; undefined for other values. */
+/** The nearest built-in class of an error, such as `TypeError`; undefined for other values. */
 export function errorClassOf(value: unknown): string | undefined {
   try {
     let object = value;

@@ -1,15 +1,15 @@
-// Reads what `check` has returned. The `safeParse` of a schema returns a report, and its `parse` returns a copy of the
-// command, which may have fields such as `success` or `error` of its own. So a report refuses only if the command does
-// not explain it.
+// Interprets what `check` has returned. The `safeParse` of a schema returns a report. Its `parse`
+// returns a copy of the command, which may have fields such as `success` or `error` of its own. So
+// a value that looks like a negative report refuses the command only if it is no such copy.
 
 import { isObject } from '../../base/plain-object.ts';
 import { isError } from './thrown.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A report says with one of these that it is negative. */
+/** The fields by which a report says whether the command is valid. */
 const flagNames = ['success', 'ok', 'valid'];
-/** A report says in one of these what is wrong. */
+/** The fields in which a report says what is wrong. */
 const complaintNames = ['issues', 'error', 'errors', 'message', 'reason'];
 const reportNames = new Set([
   ...flagNames,
@@ -17,10 +17,10 @@ const reportNames = new Set([
   ...['data', 'value', 'output', 'typed', 'warning', 'artifacts'],
 ]);
 const shownIssuesMax = 5;
-/** Levels to which a parsed value is compared with the given one. It ends cycles. */
+/** How many levels of a parsed value are compared with the given one. This ends cycles. */
 const depthMax = 4;
 
-/** The error for a verdict that is a negative report, with the message of the schema; otherwise undefined. */
+/** If the verdict is a negative report, an error with the schema's message. */
 export function objectionIn(verdict: unknown, command: unknown): Error | undefined {
   if (!isObject(verdict) || verdict === command) return undefined;
   if (isError(verdict)) return isError(command) ? undefined : verdict;
@@ -37,7 +37,8 @@ export function objectionIn(verdict: unknown, command: unknown): Error | undefin
 
 function isNegative(verdict: Fields): boolean {
   if (verdict.success === false) return true;
-  // The weaker signs are also usual names of fields, so they count only in an object that has no others.
+  // Commands often have fields such as `ok` or `error`, so these count only in an object that has
+  // no other fields than those of a report.
   if (Object.keys(verdict).some((name) => !reportNames.has(name))) return false;
   const flag = flagNames.map((name) => verdict[name]).find((each) => typeof each === 'boolean');
   if (flag !== undefined) return !flag;
@@ -45,7 +46,7 @@ function isNegative(verdict: Fields): boolean {
   return Boolean(error) || (Array.isArray(issues) && isIssue(issues[0]));
 }
 
-/** Whether `verdict` is the command after a `parse`, which may have dropped, added and converted fields. */
+/** Whether `verdict` is the parsed command, with fields perhaps dropped, added or converted. */
 function isParsed(verdict: Fields, command: Fields): boolean {
   const names = Object.keys(verdict);
   const givenNames = Object.keys(command);

@@ -1,5 +1,5 @@
-// Copies data directly, in one go. The copy is what writing and reading a table would give, but it shares its strings with
-// the original, which nobody can change.
+// Copies data directly and without pauses. The copy is what writing and reading a table would give,
+// except that it shares its strings with the original.
 
 import { isObject } from '../../base/plain-object.ts';
 import { growthBytesOf, presentBytesOf } from './growth.ts';
@@ -18,13 +18,14 @@ import { finished } from './steps.ts';
 
 type CellCopier = (cell: unknown) => unknown;
 
-/** Cells between two calls of `checkHeap`: less than a MiB of heap. */
+/** The cells that are copied between two calls of `checkHeap`. They take less than a MiB. */
 const checkedCells = 8_192;
 
 /**
  * An equal value that shares no object with `value`.
  *
- * @param checkHeap is called now and then in a large copy, with the bytes that are about to be allocated; it may throw
+ * @param checkHeap is called now and then during a large copy, with the bytes that are about to be
+ * allocated; it may throw
  * @throws NotDataError
  */
 export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) => void): Value {
@@ -36,7 +37,7 @@ export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) 
   const copies = new ObjectTable<object>('atOnce');
   const waiting = new Items<readonly [original: object, row: Row, copy: object]>();
   let cellCount = 0;
-  /** Of the collection that is being filled. */
+  /** What the collection that is being filled may allocate at once. */
   let imminentBytes = 0;
   const copyOfCell = (cell: unknown): unknown => {
     if (++cellCount % checkedCells === 0) checkHeap?.(imminentBytes);
@@ -49,7 +50,8 @@ export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) 
     const row = rowAtOnce(cell, keyLists) ?? finished(rowInSteps(cell, keyLists));
     const copy = shallowCopy(cell, row) ?? emptyCopy(cell, row);
     copies.add(cell, copy);
-    // What holds no objects is done at once, so that the rows of a long list of records do not pile up.
+    // An object that holds no others is completed at once, so that the rows of a long list of
+    // records do not pile up.
     if (row.rest === undefined && !row.cells.some(isObject)) complete(cell, row, copy);
     else waiting.push([cell, row, copy]);
     return copy;
@@ -57,7 +59,7 @@ export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) 
   const complete = (original: object, row: Row, copy: object): void => {
     if (isCopiedShallowly(row)) replaceObjects(row, copy, copyOfCell);
     else {
-      // A row that is not long may be filled in the middle of one that is.
+      // A short row may be filled in the middle of a long one, whose estimate must stay.
       if (row.rest !== undefined)
         imminentBytes = presentBytesOf(original) || growthBytesOf(original, 0);
       fill(row, copy, copyOfCell);

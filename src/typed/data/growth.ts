@@ -1,19 +1,25 @@
-// How much heap V8 allocates at once when a collection outgrows its room. It holds the old room meanwhile.
+// Estimates how much heap V8 allocates at once when a collection outgrows its capacity. While it
+// grows, the collection holds its old storage too.
 
 import { types } from 'node:util';
 import { wideKeyCounts } from './rows.ts';
 
 const entryBytes = { Map: 28, Set: 20 } as const;
 
-/** Of the table of a collection with so many entries. */
+/** The bytes of V8's hash table for a collection with `size` entries. */
 export function tableBytesOf(kind: 'Map' | 'Set', size: number): number {
   return roomFor(size) * entryBytes[kind];
 }
 
-/** For the next growth, if that may come before the node has reacted. @param commandCount applied since the last restore */
+/**
+ * The bytes of the next growth, or 0 if the node has time to react before that growth.
+ *
+ * @param commandCount the commands applied since the last restore
+ */
 export function growthBytesOf(object: object, commandCount: number): number {
   if (types.isMap(object) || types.isSet(object)) {
-    // Deleted entries keep their room until the table is full. They cannot be seen, so each command counts as one.
+    // Deleted entries keep their slots until the table is full. A program cannot see them, so each
+    // command is assumed to have deleted one.
     const isNear = object.size + commandCount > 0.75 * roomFor(object.size);
     return isNear ? 2 * presentBytesOf(object) : 0;
   }
@@ -26,14 +32,15 @@ export function growthBytesOf(object: object, commandCount: number): number {
   return hasItems ? 12 * object.length : 0;
 }
 
-/** For the next growth, if that may come with the next few entries. */
+/** The bytes of the next growth, or 0 unless the next few entries may cause it. */
 export function imminentBytesOf(object: object): number {
-  // The room of the others cannot be seen. A node must not refuse to start for a growth that may be far off.
+  // The capacity of other objects cannot be seen, so only half of their growth counts: a node must
+  // not refuse to start for a growth that may be far off.
   if (!types.isMap(object) && !types.isSet(object)) return growthBytesOf(object, 0) / 2;
   return object.size > 0.875 * roomFor(object.size) ? 2 * presentBytesOf(object) : 0;
 }
 
-/** Of the table of a Map or Set; 0 for other objects. */
+/** The bytes of the present hash table of a Map or Set; 0 for other objects. */
 export function presentBytesOf(object: object): number {
   if (types.isMap(object)) return tableBytesOf('Map', object.size);
   return types.isSet(object) ? tableBytesOf('Set', object.size) : 0;

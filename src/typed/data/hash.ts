@@ -1,9 +1,10 @@
-// A hash of 64 bits over primitives. It sees only what a program can see of them, so it is the same in every version of
-// Node.js. It finds accidents, not attacks. Replicas of different releases compare it: it must never change.
+// A 64-bit hash of primitives. It depends only on what a program can see of them, so it is the same
+// in every version of Node.js. It detects accidents, not attacks. Replicas of different releases
+// compare these hashes, so the function must never change.
 
 const float = new DataView(new ArrayBuffer(8));
 
-/** What precedes a value, so that no two sequences of values give the same words. */
+/** The word that precedes a value, so that no two sequences of values give the same words. */
 export const tags = {
   text: 1,
   integer: 2,
@@ -13,14 +14,14 @@ export const tags = {
   cycle: 6,
 } as const;
 
-/** The characters of a long text that are hashed, or written, in one step. It is even. */
+/** The characters of a long text that are hashed or written in one step. Must be even. */
 export const sliceLength = 32_768;
 
 export class Hash {
   low = 1;
   high = 2;
 
-  /** Begins anew, or goes on from an earlier state. */
+  /** Starts a new hash, or continues from the two halves of an earlier one. */
   reset(low = 1, high = 2): this {
     this.low = low;
     this.high = high;
@@ -33,7 +34,7 @@ export class Hash {
     this.low = low;
   }
 
-  /** Any primitive but a symbol. */
+  /** Adds any primitive but a symbol. */
   primitive(value: unknown): void {
     if (typeof value === 'string') {
       this.textLength(value.length);
@@ -57,7 +58,7 @@ export class Hash {
     this.word((length << 3) | tags.text);
   }
 
-  /** A text may be given in parts of even length. */
+  /** Adds a part of a text. Every part but the last must have an even length. */
   characters(text: string, from: number, end: number): void {
     let { low, high } = this;
     for (let at = from; at < end; at += 2) {
@@ -76,13 +77,13 @@ export class Hash {
   }
 }
 
-/** It can be undone, so two sequences that differ in one word never collide. */
+/** This step is reversible, so two sequences that differ in one word never collide. */
 function lowAfter(low: number, word: number): number {
   const product = Math.imul(low ^ word, 0x9e3779b1);
   return product ^ (product >>> 15);
 }
 
-/** Gathers all earlier lows, so it remembers a difference that the low half has lost by chance. */
+/** Mixes in every low half, and so remembers a difference that the low half loses by chance. */
 function highAfter(high: number, low: number): number {
   const product = Math.imul((high + low) | 0, 0x85ebca6b);
   return product ^ (product >>> 13);

@@ -1,10 +1,10 @@
-// The default encoding of commands: JSON, so that every language and tool can read a log. A value that JSON would turn
-// into another one is refused.
+// Commands are encoded as JSON by default, so that every language and tool can read a log. A value
+// that JSON would turn into another value is refused.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 
-/** Levels of arrays and objects. It ends cycles, and keeps commands from exhausting the stack of a replica. */
+/** The deepest nesting. It ends cycles, and keeps a command from exhausting a replica's stack. */
 const depthMax = 100;
 
 /** `encode` throws a TypeError that names the place; `decode` throws MalformedBytesError. */
@@ -27,7 +27,7 @@ export function jsonIn(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(utf8Text(bytes));
   } catch (cause) {
-    // The parser's own message depends on the version of Node.js, and replicas must give equal results.
+    // The parser's message depends on the version of Node.js, but replicas must give equal results.
     throw new MalformedBytesError('the bytes are not JSON', { cause });
   }
 }
@@ -43,7 +43,10 @@ interface Flaw {
   readonly path: string;
 }
 
-/** Two changes pass, because `===` does not see them: -0 becomes 0, and a property that is undefined is left out. */
+/**
+ * The first part that JSON would change. It may turn -0 into 0 and drop a property that is
+ * undefined, because `===` does not see these changes.
+ */
 function flawIn(value: unknown, depth: number): Flaw | undefined {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined;
   if (typeof value === 'number' || value === undefined)
@@ -68,7 +71,7 @@ function isPlain(value: object): boolean {
   return prototype === null || builtInOf(prototype) === (Array.isArray(value) ? 'Array' : 'Object');
 }
 
-/** The name of the language's own class with this prototype. It may be of another realm: Jest runs tests in one. */
+/** The name of the built-in class with this prototype, also in another realm such as Jest's. */
 export function builtInOf(prototype: unknown): string | undefined {
   if (prototype === Object.prototype) return 'Object';
   if (prototype === Array.prototype) return 'Array';

@@ -1,5 +1,6 @@
-// Lists and tables that grow to any length in bounded steps. An array or a Map of V8 copies all that it has when it
-// grows, needs the old and the new room at once, and has a largest size; these are made of parts instead.
+// Lists and tables that grow to any length in bounded steps, because they are made of parts. An
+// array or Map of V8 copies all its content when it grows, needs the old and the new storage at
+// once, and has a maximum size.
 
 const partBits = 13;
 const partLength = 2 ** partBits;
@@ -32,9 +33,9 @@ export class Integers {
   }
 }
 
-/** A list of values, at 8 bytes of heap each. It is a queue too, which frees what was taken from it. */
+/** A list at 8 bytes of heap per item. It is also a queue, which frees the items taken from it. */
 export class Items<Item> {
-  /** Of all that were pushed. */
+  /** The number of items ever pushed, including those that were taken. */
   length = 0;
   /** Invariant: takenCount <= length. */
   takenCount = 0;
@@ -51,7 +52,7 @@ export class Items<Item> {
     return (this.#parts[at >>> partBits] as Item[])[at & partMask] as Item;
   }
 
-  /** The first item that was not taken yet. There must be one. */
+  /** Takes the oldest item that has not been taken yet. There must be one. */
   take(): Item {
     const at = this.takenCount++;
     const item = this.at(at);
@@ -63,17 +64,18 @@ export class Items<Item> {
 const shelfCount = 256;
 
 /**
- * A table by the identity of objects, at 28 to 56 bytes of heap an entry. A program cannot see the hash that V8 has of an
- * object, so the caller gives one of its own. Objects with equal hashes fill one Map after the other.
+ * A table keyed by the identity of objects, at 28 to 56 bytes of heap per entry. A program cannot
+ * see V8's hash of an object, so the caller passes a hash of its own, which selects a list of Maps.
+ * The Maps of one list are filled one after the other.
  */
 export class ObjectTable<Value> {
   size = 0;
-  /** Counts the Maps that were searched and the entries that V8 has moved, so that a caller can bound its steps. */
+  /** Counts the Maps searched and the entries that V8 has moved, for callers that bound steps. */
   work = 0;
   readonly #shelves: (Map<object, Value>[] | undefined)[] = [];
   readonly #growsInSteps: boolean;
 
-  /** @param pace `atOnce` is for work that takes no turns anyway, and makes the Maps as large as V8 allows */
+  /** @param pace `atOnce`, for work without pauses, makes the Maps as large as V8 allows */
   constructor(pace: 'inSteps' | 'atOnce') {
     this.#growsInSteps = pace === 'inSteps';
   }
@@ -106,7 +108,7 @@ function shelfOf(hash: number): number {
   return (hash >>> 8) & (shelfCount - 1);
 }
 
-/** A Map whose size is a power of two wastes no room. The last doubling of the largest takes about 20 ms. */
+/** A size that is a power of two wastes no room. The largest Map's last doubling takes 20 ms. */
 function mapSizeMax(place: number): number {
   return 1 << Math.min(17 + (place >>> 1), 20);
 }

@@ -1,36 +1,37 @@
-// Makes arrays and plain objects that take no more heap than those of a program's literals. An object that gets its
-// properties one by one has room for more, and becomes a hash table after about a dozen.
+// Makes arrays and plain objects that take no more heap than a program's literals. An object that
+// gets its properties one by one reserves room for more, and becomes a hash table after about a
+// dozen.
 
 import type { Protection } from './rows.ts';
 
-/** Gives an object its protection. */
+/** The function that gives an object each protection. */
 export const protectors: Readonly<Record<Protection, (object: object) => unknown>> = {
   frozen: Object.freeze,
   sealed: Object.seal,
   closed: Object.preventExtensions,
 };
 
-/** V8 makes a hash table of a literal with more properties too. */
+/** With more properties, V8 makes a hash table even of a literal. */
 const shapeKeysMax = 127;
 const shapeKeyLengthMax = 256;
 const shapesMax = 256;
-/** Of the JSON of the objects that are made ahead for one shape. */
+/** The length of the JSON from which the objects of one shape are made ahead. */
 const readyLengthMax = 1_024;
 
 interface Shape {
   readonly keys: readonly string[];
-  /** An object with these keys. `JSON.parse` is the one way to an object of just the right size for any keys. */
+  /** The JSON of such an object. Only `JSON.parse` gives the exact size for arbitrary keys. */
   readonly json: string;
-  /** Objects that were made ahead, because a call of `JSON.parse` takes longer than an object. */
+  /** Objects made ahead, because calling `JSON.parse` costs more than one more object in it. */
   ready: object[];
   usedCount: number;
 }
 
-/** Remembers recent lists of keys. */
+/** Makes objects for recently seen lists of keys. */
 export class Shapes {
   readonly #byFirstKey = new Map<unknown, Shape>();
 
-  /** An object with the keys of these keys and values, or undefined if they are not a few different texts. */
+  /** An object with the keys in `cells`; undefined unless they are few, short and distinct. */
   objectFor(cells: readonly unknown[]): object | undefined {
     if (cells.length === 0 || cells.length > 2 * shapeKeysMax) return undefined;
     let shape = this.#byFirstKey.get(cells[0]);
@@ -57,7 +58,8 @@ export class Shapes {
   /** A copy without spare room. */
   arrayOf(items: readonly unknown[]): unknown[] {
     if (!items.every((item) => typeof item === 'number')) return items.slice();
-    // V8 keeps numbers in an array itself only if the array, and the place that makes it, never saw anything else.
+    // V8 stores numbers unboxed only if neither the array nor the code that creates it has ever
+    // seen another kind of value.
     const numbers = new Array<number>(items.length);
     for (let at = 0; at < items.length; at++) numbers[at] = items[at] as number;
     return numbers;

@@ -1,5 +1,6 @@
-// Names the parts of a state as a program would reach them: `$.orders.get("a").items[3]`. Keys are the text of users,
-// so they are quoted, escaped and cut. Values are never shown, and the members of a Set are values.
+// Names the parts of a state as a program would reach them: `$.orders.get("a").items[3]`. Keys come
+// from users, so they are quoted, escaped and cut. Values are never shown, and the members of a Set
+// count as values.
 
 import { isObject } from '../../base/plain-object.ts';
 import type { Integers } from './long-lists.ts';
@@ -53,13 +54,13 @@ export function labelOf({ way, key }: Part): string {
   return isName ? `.${key as string}` : `[${shown(key)}]`;
 }
 
-/** A path with one more step, unless it is too long. */
+/** The path with one more step, or with `…` if it would become too long. */
 export function extended(path: string, label: string): string {
   if (path.length + label.length <= pathLengthMax && !path.endsWith('…')) return path + label;
   return path.endsWith('…') ? path : `${path}…`;
 }
 
-/** The path of the object at the end of a route (see `routeTo`), or of the first function or symbol in it. */
+/** The path of the object at the end of a `routeTo`, or of the first function or symbol in it. */
 export function* pathAlong(root: object, route: Integers, keyLists: KeyLists): Steps<string> {
   let path = '$';
   let object = root;
@@ -73,7 +74,7 @@ export function* pathAlong(root: object, route: Integers, keyLists: KeyLists): S
       path = extended(path, labelOf(part));
       object = part.value as object;
     } catch (error) {
-      // The object itself is the flaw.
+      // The object itself is not data, so the path ends here.
       if (!(error instanceof NotDataError)) throw error;
       break;
     }
@@ -95,7 +96,7 @@ function* findPart(
   return undefined;
 }
 
-/** The name of the first cell of the kinds in which it has no key. */
+/** For the kinds whose first cell has no key, the name of that cell in a path. */
 const heads: Partial<Record<Kind, string>> = {
   Sparse: 'length',
   Derived: '__proto__',

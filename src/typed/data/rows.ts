@@ -1,11 +1,12 @@
-// Decides what is data, and takes one object apart into the row that describes it: a kind, and cells in batches of
-// bounded length. All that walks a state does so through these rows. docs/internals/typed-format.md lists the kinds.
+// Decides what is data, and takes an object apart into the row that describes it: a kind, and cells
+// in batches of bounded length. Code that walks a state does so through these rows.
+// docs/internals/typed-format.md lists the kinds.
 
 import { inspect, types } from 'node:util';
 import { builtInOf, kindOf } from './json-codec.ts';
 import { pause, type Steps, stepWork } from './steps.ts';
 
-/** A digest has the place of a kind in this list. */
+/** Digests contain a kind's position in this list, so the order must not change. */
 export const kinds = [
   'Object',
   'Array',
@@ -19,24 +20,24 @@ export const kinds = [
 ] as const;
 export type Kind = (typeof kinds)[number];
 
-/** What cannot be done to an object. A write that throws on one replica must throw on a restored one too. */
+/** How an object is locked. A write that throws on one replica must throw on a restored one. */
 export type Protection = 'frozen' | 'sealed' | 'closed';
 
 export interface Row {
   readonly kind: Kind;
   /** The first batch. A byte array has no cells. No batch ends between a key and its value. */
   readonly cells: readonly unknown[];
-  /** The further batches of a long row. Asking for one may throw NotDataError. */
+  /** The further batches of a long row. Taking one may throw NotDataError. */
   readonly rest: Iterator<readonly unknown[], undefined> | undefined;
 }
 
-/** The keys of objects that have more than a batch of them. V8 lists keys in one step, so a walk asks only once. */
+/** Caches the keys of objects with more than a batch. V8 lists keys in one blocking step. */
 export type KeyLists = Map<object, readonly string[]>;
 
 /** The entries of a collection, or properties of an object, in one batch. */
 export const batchLength = 1_024;
 
-/** How many keys such objects had when they were last listed, for those who must not spend that time. */
+/** How many keys such wide objects had when last listed, for code with no time to list them. */
 export const wideKeyCounts: WeakMap<object, number> = new WeakMap();
 
 /** The value has a part that is not data, such as a function or an instance of a class. */
@@ -68,7 +69,7 @@ export function* rowInSteps(object: object, keyLists: KeyLists): Steps<Row> {
   return rowAtOnce(object, keyLists) ?? (yield* longArrayRow(object as unknown[], keyLists));
 }
 
-/** The row of an object, or undefined if it needs `rowInSteps`, which is slower for small ones. @throws NotDataError */
+/** A quicker `rowInSteps`, which returns undefined for a long array. @throws NotDataError */
 export function rowAtOnce(object: object, keyLists: KeyLists): Row | undefined {
   const prototype = Object.getPrototypeOf(object) as object | null;
   if (prototype === Object.prototype) return propertiesRow('Object', object, keyLists, []);
@@ -88,16 +89,17 @@ export function rowAtOnce(object: object, keyLists: KeyLists): Row | undefined {
     return { kind, cells: [object.getTime()], rest: undefined };
   const isOfClass = prototype !== null && prototype.constructor?.prototype === prototype;
   if (isOfClass || Array.isArray(object)) throw new NotDataError(kindOf(object));
-  // Without a prototype, or with data as one: `object[key] = value` does that when a user chooses the key `__proto__`.
+  // The object has no prototype, or has data as its prototype. `object[key] = value` causes that
+  // when a user chooses the key `__proto__`.
   return propertiesRow('Derived', object, keyLists, [prototype]);
 }
 
-/** The batch after the last one that was asked for. */
+/** The next batch of a long row; undefined at its end. */
 export function nextBatch(row: Row): readonly unknown[] | undefined {
   return row.rest?.next().value;
 }
 
-/** The own keys of an object that are text, including hidden ones. */
+/** The own string keys of an object, including those that are not enumerable. */
 export function keysOf(object: object, keyLists: KeyLists): readonly string[] {
   const known = keyLists.size === 0 ? undefined : keyLists.get(object);
   if (known !== undefined) return known;
@@ -136,7 +138,7 @@ function withProperties(cells: unknown[], object: object, keys: readonly string[
   for (const key of keys) {
     if (key === 'length' && Array.isArray(object)) continue;
     const property = Object.getOwnPropertyDescriptor(object, key);
-    // A faulty read has deleted it since the keys were listed.
+    // A read that wrongly changes the state has deleted the key since the keys were listed.
     if (property === undefined) continue;
     if (property.enumerable !== true || !('value' in property))
       throw new NotDataError(`the getter or hidden property "${key}"`);
@@ -154,14 +156,15 @@ function arrayRow(array: readonly unknown[], keyLists: KeyLists): Row {
     : propertiesRow('Sparse', array, keyLists, [length]);
 }
 
-/** Avoids the list of its keys, which V8 makes in one step, with a string for each item. */
+/** Avoids listing the array's keys, which V8 does in one step, with a string for each item. */
 function* longArrayRow(array: readonly unknown[], keyLists: KeyLists): Steps<Row> {
   const { length } = array;
   let holeCount = 0;
   for (let at = 0; at < length; at++) {
     if (!(at in array)) holeCount += 1;
     if (at % (8 * stepWork) !== 8 * stepWork - 1) continue;
-    // The holes may be billions. Their share is the same for equal arrays, and so is the row in either way.
+    // There may be billions of holes. Equal arrays have the same share of holes, so they take the
+    // same branch and get the same row.
     if (holeCount > 1_048_576 + 16 * (at - holeCount)) return arrayRow(array, keyLists);
     yield pause;
   }
@@ -171,7 +174,7 @@ function* longArrayRow(array: readonly unknown[], keyLists: KeyLists): Steps<Row
     : { kind: 'Sparse', cells: [length], rest: indexBatches(array, length) };
 }
 
-/** Nothing else in Node.js tells this without listing every index. A property is shown as `name: value`. */
+/** Only `inspect` tells this without listing every index. It shows a property as `name: value`. */
 function hasNamedProperties(array: readonly unknown[]): boolean {
   const options = { maxArrayLength: 0, depth: 0, customInspect: false, showHidden: false };
   return inspect(array, options).includes(':');
@@ -196,7 +199,7 @@ function collectionRow(kind: Kind, size: number, walk: Walk): Row {
     : { kind, cells: nextEntries(size, walk), rest: undefined };
 }
 
-/** Counts the entries, because reads that move entries to the end would keep an iterator going for ever. */
+/** Stops after `size` entries: a read that moves entries to the end could make it endless. */
 function* entryBatches(size: number, walk: Walk): Generator<unknown[], undefined> {
   for (let at = 0; at < size; at += batchLength)
     yield nextEntries(Math.min(batchLength, size - at), walk);

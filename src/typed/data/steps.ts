@@ -1,5 +1,6 @@
-// Long work is a generator that yields after each bounded step, so that its caller decides whether other work runs in
-// between. It yields pieces of bytes, empty ones if it has nothing to give, because that is what a node reads.
+// Long work is a generator that yields after each bounded step, so that its caller decides whether
+// other work runs in between. A node reads pieces of bytes, so a step that has no bytes to give
+// yields an empty piece.
 
 import { nextTurn } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -21,12 +22,12 @@ export function finished<Result>(steps: Steps<Result>): Result {
   }
 }
 
-/** Does the steps with a turn of the event loop between them. Work of one step takes no turn. */
+/** Does the steps with a turn of the event loop between them. A single step needs no turn. */
 export async function finishedInTurns<Result>(steps: Steps<Result>): Promise<Result> {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    // A machine does not know the clock of its node, and what it waits for here is not time.
+    // A machine does not know its node's clock, and needs only a turn here, not a time.
     await nextTurn(systemClock);
   }
 }
@@ -40,7 +41,7 @@ export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
   }
 }
 
-/** The same pieces. A generator holds its arguments even after its end, and would keep a state alive beyond a restore. */
+/** Drops the generator at its end, which would otherwise keep a replaced state alive. */
 export function lettingGo(steps: Steps): IterableIterator<Uint8Array> {
   let open: Steps | undefined = steps;
   const end = (): IteratorReturnResult<undefined> => {

@@ -1,5 +1,6 @@
-// Estimates the heap that a state may need at once beyond what it holds: for a snapshot, and for the next growth of its
-// largest collection. It looks at a bounded sample of the state, and corrects that by what the last whole pass has found.
+// Estimates the extra heap that a state may need at once: for a snapshot, and for the next growth
+// of its largest collection. The estimate comes from a bounded sample of the state, corrected by
+// what the last complete walk has found.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -14,20 +15,20 @@ import { lookAlikeShareOf } from './look-alikes.ts';
 /** What a snapshot, digest or restore has found. */
 export interface Measure {
   readonly objectCount: number;
-  /** The objects that a sample promised at that time. */
+  /** The number of objects that a sample estimated at that time. */
   readonly sampledCount: number;
-  /** The share of the objects after the first ones that a snapshot must remember, 0 … 1, if there were any. */
+  /** The share, 0 … 1, of the objects beyond `firstCountMax` that a snapshot must remember. */
   readonly lookAlikeShare: number | undefined;
-  /** A sample may miss it. */
+  /** The largest collection, which a sample may miss. */
   readonly largest: WeakRef<object> | undefined;
 }
 
-/** The heap of a snapshot: for each object in its queue, and for each that it remembers, in Maps that are 2/3 full. */
+/** A snapshot's heap per queued object, and per object remembered in a Map that is 2/3 full. */
 const queuedBytes = 8;
 const rememberedBytes = 42;
 /** The heap of a restore, for each object and the reference to it. */
 const restoredBytes = 16;
-/** The objects that one sample looks at, and the values that it takes from one collection and one plain object. */
+/** The limits of a sample: its objects, and its values per collection and per plain object. */
 const sampledObjectsMax = 128;
 const sampledItemsMax = 8;
 const sampledPropertiesMax = 64;
@@ -52,7 +53,7 @@ export function measureOf(
   };
 }
 
-/** Finds what a snapshot of a restored state would find, so that a restart does not change what a node admits. */
+/** Measures a restored state as a snapshot would, so that a restart changes no memory limit. */
 export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measure> {
   const { objects, repeatedCount, largest } = table;
   let rememberedCount = firstCountMax + repeatedCount;
@@ -62,7 +63,7 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
       const object = objects.at(at);
       if (wideKeyCounts.has(object)) continue;
       const earlierCount = counts.add(fingerprints.of(object));
-      // The second of a kind makes the first a look-alike too.
+      // The second object with a fingerprint makes the first a look-alike too.
       if (earlierCount > 0) rememberedCount += earlierCount === 1 ? 2 : 1;
       if (fingerprints.work + counts.work < pausedAt + 4 * stepWork) continue;
       pausedAt = fingerprints.work + counts.work;
@@ -73,9 +74,9 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
 }
 
 /**
- * For a snapshot as a table and for growth, in bytes. It takes bounded time.
+ * The heap that a snapshot as a table, a restore or growth may need. Takes bounded time.
  *
- * @param commandCount applied since the state was made or restored
+ * @param commandCount the commands applied since the state was created or restored
  */
 export function heapNeedsOf(
   state: object,
@@ -100,7 +101,7 @@ export function heapNeedsOf(
   );
   // Nothing grows during a snapshot, and a collection that has grown frees its old room.
   const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes + growthBytes / 2;
-  // A restore fills a collection of objects last, so the rest of the state is there when that doubles.
+  // A restore fills collections of objects last, so they double while the rest is already there.
   const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
   return {
     spareHeapBytes: Math.ceil(Math.max(growthBytes, snapshotBytes, restoreBytes)),
@@ -120,12 +121,12 @@ function estimatedShare(state: object, count: number): number {
   return share;
 }
 
-/** For growth alone, as `heapNeedsOf`. */
+/** Like `heapNeedsOf`, but only for growth. */
 export function growthHeapOf(state: object, commandCount: number): number {
   return sampleOf(state, commandCount).growthBytes;
 }
 
-/** Goes breadth first. A value that was taken from a collection stands for its share of the others. */
+/** Samples breadth first. A value taken from a collection stands for its share of all values. */
 function sampleOf(
   state: object,
   commandCount = 0,
@@ -139,7 +140,8 @@ function sampleOf(
     if (looked.length === sampledObjectsMax) continue;
     looked.push(object);
     const { values, count } = valuesOf(object);
-    // A large collection stands only for itself: the first customer may have most of the orders.
+    // A large collection is not taken as typical of its siblings: the first customer may have most
+    // of the orders.
     const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
     growthBytes = Math.max(growthBytes, growthBytesOf(object, commandCount));
     for (const value of values) {

@@ -1,15 +1,16 @@
-// Estimates which share of a large state's objects look like another one, before any snapshot has counted them. A snapshot must
-// remember those, which takes six times the heap that it needs for the others.
+// A look-alike is an object with the same fingerprint as another. A snapshot must remember each
+// look-alike, which takes six times the heap that other objects need. This file estimates their
+// share of a large state before any snapshot has counted them.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { keysOf, wideKeyCounts } from '../data/rows.ts';
 import { Fingerprints } from '../table/fingerprints.ts';
 
-/** Values that one estimate looks at: a few milliseconds. */
+/** The values that one estimate looks at, which takes a few milliseconds. */
 const valuesMax = 32_768;
 
-/** @param objectCount about the number of all objects @returns 0 … 1 */
+/** @param objectCount the approximate number of all objects @returns 0 … 1 */
 export function lookAlikeShareOf(state: object, objectCount: number): number {
   const fingerprints = new Fingerprints(new Map());
   const counts = new Map<number, number>();

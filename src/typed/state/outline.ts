@@ -1,6 +1,7 @@
-// Finds the first path at which the states of two replicas differ, without sending a state. Each replica gives an outline
-// of one place, the focus, with hashes instead of values. Two outlines lead to the next focus, until the path is known.
-// Here are the formats and their comparison; `state-outline.ts` looks at the state. All bytes are untrusted.
+// Finds the first path at which the states of two replicas differ, without sending a state. Each
+// replica gives an outline of one place, the focus, with hashes instead of values. Comparing two
+// outlines gives the next focus, until the path is known. This file has the formats, whose bytes
+// are untrusted, and the comparison. `state-outline.ts` makes an outline from a state.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { jsonIn } from '../data/json-codec.ts';
@@ -8,28 +9,28 @@ import { extended, labelLengthMax, pathLengthMax, unprintable } from '../data/pa
 
 /** An object of the state, and some of its parts. */
 export interface Focus {
-  /** For people. */
+  /** The path of the object, as it is shown to people. */
   readonly path: string;
-  /** The way to the object: the hash of a key for each step. A position would be wrong after a write. */
+  /** The route to the object, as the hash of each step's key. Positions would shift with writes. */
   readonly keys: readonly string[];
   /** The positions of the parts are `from … end - 1`. */
   readonly from: number;
   readonly end: number;
 }
 
-/** A part: its step in a path, the hashes of its key and value, and whether it has parts of its own. */
+/** A part's step in a path, the hashes of its key and value, and whether it has parts itself. */
 export type PartOutline = readonly [label: string, key: string, value: string, hasParts: boolean];
 
 export interface Outline {
   /** The kind of the object, or `absent`. */
   readonly kind: string;
-  /** Of the whole object. */
+  /** The hash of the whole object. */
   readonly hash: string;
-  /** Of all its parts. */
+  /** The number of all its parts. */
   readonly count: number;
   /** The parts in focus, if they are at most `partsMax`. */
   readonly parts: readonly PartOutline[];
-  /** Otherwise, a hash for each `groupLengthOf` of them. */
+  /** If there are more parts in focus, one hash for each `groupLengthOf` parts. */
   readonly groups: readonly string[];
 }
 
@@ -39,13 +40,14 @@ const groupsMax = 2_048;
 const bytesMax = 65_536;
 const keysMax = 64;
 
-/** The whole state. */
+/** The focus on the whole state. */
 export const rootFocus: Uint8Array = jsonBytes({ path: '$', keys: [], from: 0, end: partsMax });
 
 /**
  * Compares the outlines that two replicas have given for `focus` at the same index.
  *
- * @returns undefined if they are equal there. Otherwise the path that differs, and a focus if it may be narrowed further
+ * @returns undefined if the outlines are equal; otherwise the path that differs, with the next
+ * focus if the path can be narrowed further
  * @throws MalformedBytesError
  */
 export function narrowed(
@@ -118,7 +120,7 @@ function narrowedPart(
 ): { readonly path: string; readonly focus?: Uint8Array } {
   const [one, other] = [left[at], right[at]];
   if (one === undefined || other === undefined || one[1] !== other[1]) {
-    // A key that only one replica has says more than the key that it has pushed aside.
+    // A key that only one replica has tells more than the key that it has displaced.
     const isInBoth = one === undefined || right.some(([, key]) => key === one[1]);
     const [label] = (isInBoth ? (other ?? one) : one) as PartOutline;
     return { path: extended(path, label) };

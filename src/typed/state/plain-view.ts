@@ -1,12 +1,13 @@
-// Turns what a `stateCodec` has decoded into data, so that it has a digest. An instance of a class counts by its own
-// enumerable properties, and by its entries if it is a collection. What cannot be seen from outside does not count.
+// Turns what a `stateCodec` has decoded into data, so that it has a digest. An instance of a class
+// is represented by its own enumerable properties, or by its entries if it is a Map or Set. Private
+// fields do not count.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { Items, ObjectTable } from '../data/long-lists.ts';
 import { defineProperty } from '../data/objects.ts';
 
-/** Data with the paths of `root`. It shares byte arrays with it. */
+/** Data in which all paths of `root` stay valid. Byte arrays are shared with `root`. */
 export function plainViewOf(root: unknown): object {
   const views = new ObjectTable<object>('atOnce');
   const waiting = new Items<object>();

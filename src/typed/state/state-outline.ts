@@ -1,5 +1,6 @@
-// Makes the outline of one place of a state, in bounded steps. The hashes of objects are those of the state's digest, so
-// it takes as long as a digest, wherever the focus is. `outline.ts` has the format.
+// Makes the outline of one place of a state, in bounded steps. An outline uses the hashes of the
+// state's digest, so it takes as long as a digest, wherever the focus is. `outline.ts` has the
+// format.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -13,7 +14,7 @@ import { type Focus, groupLengthOf, type Outline, type PartOutline } from './out
 interface Look {
   readonly graph: FoldedGraph;
   readonly keyLists: KeyLists;
-  /** Since the last pause. */
+  /** The work since the last pause. */
   work: number;
 }
 
@@ -23,7 +24,7 @@ interface Place {
   readonly row: number;
 }
 
-/** A part with its hashes. It has a place if the search may go on in it. */
+/** A part with its hashes. `place` is set if the search may continue inside the part. */
 interface HashedPart {
   readonly part: Part;
   readonly key: Hash;
@@ -70,7 +71,7 @@ function* outlineAt(look: Look, place: Place, focus: Focus): Steps<Outline> {
   return { kind, hash: String(hash), count, parts, groups: groups.map(String) };
 }
 
-/** Calls `visit` for the parts of an object for as long as it returns true. @returns the kind of the object */
+/** Visits the parts of an object until `visit` returns false. @returns the kind of the object */
 function* visitParts(
   look: Look,
   place: Place,
@@ -91,7 +92,7 @@ function* visitParts(
       let inner: Place | undefined;
       if (!isObject(part.value)) {
         if (!tryHash(look, value, part.value)) yield* hashText(value, part.value as string);
-        // There are more objects than edges only if a faulty read has added some.
+        // There are more objects than edges only if a read has wrongly added some.
       } else if (edge < graph.edgeEnds.at(place.row)) {
         const target = graph.edges.at(edge++);
         if (tryHashRow(graph, value, { from: place.row, target }) && hasParts(part.value))
@@ -115,7 +116,7 @@ function hasParts(object: object): boolean {
   return !ArrayBuffer.isView(object) && !(object instanceof Date);
 }
 
-/** A reference back into a cycle counts by its length, and must not be followed. @returns whether it is another one */
+/** Hashes a reference. One that closes a cycle counts by its distance, and returns false. */
 function tryHashRow(
   { serials, positions, sizes, lows, highs }: FoldedGraph,
   hash: Hash,
@@ -133,7 +134,7 @@ function tryHashRow(
   return true;
 }
 
-/** Hashes any primitive but a long text. */
+/** Hashes a primitive. Returns false for a long text, which needs `hashText`. */
 function tryHash(look: Look, hash: Hash, value: unknown): boolean {
   const length = typeof value === 'string' ? value.length : 0;
   if (length > sliceLength) return false;

@@ -1,12 +1,14 @@
-// What is done with the whole state of a typed machine: it is written, read, hashed and measured. There are two ways,
-// tables and the application's `stateCodec`. Which state is the present one is decided in `machine.ts`.
+// Writes, reads, hashes and measures the whole state of a typed machine, either as a table or with
+// the application's `stateCodec`. `machine.ts` decides which state is the present one.
 
 import { invalidOption } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../../ports/state-machine.ts';
+import { copyOf } from '../data/copy.ts';
 import { Hash } from '../data/hash.ts';
+import { NotDataError } from '../data/rows.ts';
 import { finished, finishedInTurns, lettingGo, type Steps, silent } from '../data/steps.ts';
-import { copyOf, NotDataError, tableIn } from '../table/data-codec.ts';
+import { tableIn } from '../table/data-codec.ts';
 import { fold, type Graph } from '../table/graph.ts';
 import { TableReader } from '../table/reader.ts';
 import { tableOf, type WrittenTable } from '../table/writer.ts';
@@ -21,11 +23,14 @@ import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
 import { outlineOf } from './state-outline.ts';
 
-/** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
+/**
+ * The store of one replica. Without a codec, its methods throw INVALID_OPTION, with the path, for a
+ * state that is not data.
+ */
 export interface StateStore<State> {
-  /** The state as if it came from a snapshot. */
+  /** A copy of the initial state, as if it came from a snapshot. */
   first(initial: State): State;
-  /** Encodes as much of the state as takes a few milliseconds. */
+  /** Encodes the state on trial, for at most a few milliseconds. */
   tryOut(state: State): void;
   snapshot(state: State): SnapshotBytes;
   /** As `snapshot`, for a state that is not the replica's own. */
@@ -33,18 +38,18 @@ export interface StateStore<State> {
   restore(data: SnapshotData): Promise<State>;
   /** As `restore`, for a state that is not the replica's own. */
   partIn(data: SnapshotData): Promise<State>;
-  /** Empty pieces, each for about 64 KiB of a snapshot, and then the hash. Undefined if the state is not compared. */
+  /** Yields an empty piece per 64 KiB of state, then the hash. Undefined if it is not compared. */
   digest(state: State): Steps | undefined;
   outline(state: State, focus: Focus): Steps;
   /** Must be called before the state changes. */
   noteChange(): void;
-  /** @param commandCount applied since the state was made or restored */
+  /** @param commandCount the commands applied since the state was created or restored */
   memoryUse(state: State | undefined, commandCount: number): MemoryUse;
 }
 
-/** The pieces of a trial. */
+/** The pieces that `tryOut` encodes. */
 const trialPiecesMax = 4;
-/** With a `stateCodec`, a larger state is not encoded on trial, and is compared only if the definition asks for it. */
+/** With a `stateCodec`, a larger state has no trials, and is compared only with `compare: true`. */
 const codecBytesMax = 4_194_304;
 /** A guess at the heap of a decoded state and its view, for each byte of its encoding. */
 const decodedBytesPerByte = 12;
@@ -53,9 +58,9 @@ const decodedBytesPerByte = 12;
 export function tableStore<State extends object>(isCompared: boolean): StateStore<State> {
   let stateBytes: number | undefined;
   let measure: Measure | undefined;
-  /** Of the last snapshot, for the one call of `digest` that follows it. A read may change the state at any time. */
+  /** The last snapshot's digest. It serves one call only, since a read may change the state. */
   let snapshotDigest: Uint8Array | undefined;
-  /** Of the running restore. */
+  /** The reader of the running restore. */
   let reader: TableReader | undefined;
 
   function* measured(state: State): Steps<Graph> {
@@ -113,8 +118,8 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
 }
 
 /**
- * Keeps a state with the application's codec. Equal states may have different bytes and different caches, so what is
- * compared is the state that a restore would give.
+ * Keeps a state with the application's codec. Equal states may have different bytes and different
+ * caches, so replicas compare the state that a restore would give.
  *
  * @param compare the option of the definition
  */

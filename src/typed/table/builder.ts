@@ -1,5 +1,6 @@
-// Makes objects of the rows of a table, cell by cell, and keeps no row. A cell may refer to a row that comes later, so
-// such places are left empty and noted, mostly outside the heap. They are filled when all rows are there.
+// Builds objects from the rows of a table, cell by cell, and keeps no row. A cell may refer to a
+// later row, so its place is left empty and noted as a link, mostly outside the heap. The links are
+// filled in when all rows have been read.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { imminentBytesOf, tableBytesOf } from '../data/growth.ts';
@@ -11,9 +12,9 @@ import { pause, type Steps, stepWork } from '../data/steps.ts';
 /** What is known of a value once it is read. */
 export interface ReadTable {
   readonly value: unknown;
-  /** By row. */
+  /** The object of each row. */
   readonly objects: Items<object>;
-  /** Of the references to an object that has an earlier one. */
+  /** The number of references that are not the first to their object. */
   readonly repeatedCount: number;
   /** The collection with the most cells, if one has more than a batch. */
   readonly largest: object | undefined;
@@ -35,19 +36,19 @@ export function expect(condition: boolean, what: string): asserts condition {
     throw new MalformedBytesError(`not the data of a typed machine: expected ${what}`);
 }
 
-/** The places of links that have no position. The name of a `property` is an item of `#held`. */
+/** Where a link's value goes, unless into an array. A `property` has its name in `#held`. */
 const places = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
-/** The target of a link whose value is its held item. */
+/** The target of a link whose value is not a row, but the next item of `#held`. */
 const noRow = -1;
 const protections = Object.keys(protectors) as readonly unknown[];
 
 /** Its methods throw MalformedBytesError. */
 export class TableBuilder {
   readonly #objects = new Items<object>();
-  /** Three numbers for each place that is still to be filled: its row, its position or one of `places`, and its target. */
+  /** Three numbers per link: its row, its position or one of `places`, and its target row. */
   readonly #links = new Integers();
   readonly #held = new Items<unknown>();
-  /** Two numbers for each protected object: its row, and its place in `protections`. */
+  /** Two numbers per protected object: its row, and its position in `protections`. */
   readonly #protected = new Integers();
   readonly #shapes = new Shapes();
   /** Long byte arrays, and the parts that are still to be copied into them. */
@@ -55,7 +56,7 @@ export class TableBuilder {
   #largest: object | undefined;
   #largestCount = batchLength;
 
-  /** The tables of the Maps and Sets that `end` fills. */
+  /** The size of the hash tables of the Maps and Sets that `end` will fill. */
   readonly #waiting = { bytes: 0, largestBytes: 0 };
 
   // The row that is being read.
@@ -64,17 +65,17 @@ export class TableBuilder {
   #object: object | undefined;
   /** The cells that are not yet in the object. */
   #cells: unknown[] = [];
-  /** Of the cells that are. */
+  /** The number of cells that are already in the object. */
   #count = 0;
-  /** The first cell of a sparse array, or of an object with a prototype of its own. */
+  /** The length of a sparse array, or the prototype of a derived object. */
   #first: unknown;
-  /** An entry or member has an object. It and all later ones wait, to keep their order. */
+  /** Set at a collection's first reference. All further entries wait too, to keep their order. */
   #isHolding = false;
   #byteParts: Uint8Array[] = [];
   /** Up to three digits of Base64 that wait for the rest of their group. */
   #digits = '';
 
-  /** The heap that collections will take at once: the one that is being read if it is about to grow, and those that wait for `end`. */
+  /** The heap needed at once for the growth of the present collection, or by `end`. */
   get imminentHeapBytes(): number {
     const growing =
       this.#object === undefined || this.#isHolding ? 0 : imminentBytesOf(this.#object);
@@ -92,7 +93,7 @@ export class TableBuilder {
     } else if (this.#cells.push(cell) === 2 * batchLength) this.#fill(kind);
   }
 
-  /** Takes the beginning of the next cell, if that is the content of a byte array. It may be longer than any string. */
+  /** Takes a part of the next cell if it is a byte array, which may be longer than any string. */
   tryAddDigits(part: string): boolean {
     if ((this.#kind !== 'Uint8Array' && this.#kind !== 'Buffer') || this.#cells.length > 0)
       return false;
@@ -154,7 +155,7 @@ export class TableBuilder {
   }
 
   #addWord(word: unknown): void {
-    // The list's own string is quicker to compare than the one that was read.
+    // The string from `kinds` is quicker to compare than the string that was read.
     this.#kind = kinds[kinds.indexOf(word as Kind)];
     if (this.#kind !== undefined) return;
     expect(this.#protection === undefined && protections.includes(word), 'a known kind');
@@ -195,7 +196,7 @@ export class TableBuilder {
     return bytes;
   }
 
-  /** Moves the cells that wait into the object, which it makes if they are the first. */
+  /** Moves the waiting cells into the row's object, and creates the object for the first cells. */
   #fill(kind: Kind): object {
     const cells = this.#cells;
     let object: object;
@@ -280,7 +281,7 @@ export class TableBuilder {
     this.#links.push(target);
   }
 
-  /** @returns how many references are not the first to their row */
+  /** Fills in all links. @returns how many references are not the first to their row */
   *#link(): Steps<number> {
     const links = this.#links;
     let key: unknown;
@@ -321,7 +322,8 @@ export class TableBuilder {
 }
 
 /**
- * A record often has the key under which a Map holds it. That was one string, and need not become two.
+ * A record often contains the key under which a Map holds it. Both were one string before the
+ * snapshot, so this makes them one string again.
  *
  * @returns how many properties it has looked at
  */

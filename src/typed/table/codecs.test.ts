@@ -6,8 +6,10 @@ import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { failureOf, outcomeCodec } from '../commands/outcome.ts';
+import { copyOf } from '../data/copy.ts';
 import { jsonCodec } from '../data/json-codec.ts';
-import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
+import { NotDataError } from '../data/rows.ts';
+import { dataCodec } from './data-codec.ts';
 
 const around = <Value>(value: Value) => dataCodec.decode(dataCodec.encode(value)) as Value;
 class Account {}

@@ -1,6 +1,7 @@
-// The default encoding of states and results. A value comes back as it was, with its order, shared references and cycles,
-// or it is refused. Every object is one row of a table, so there is no recursion, and equal values give equal bytes.
-// The format, and why it is not that of a library: docs/internals/typed-format.md.
+// The default encoding of states and results. A value either comes back as it was, with its order,
+// shared references and cycles, or is refused. Every object is one row of a table, so there is no
+// recursion, and equal values give equal bytes. docs/internals/typed-format.md describes the
+// format, and why no library's format is used.
 
 import type { Codec } from '../../ports/state-machine.ts';
 import { finished, finishedInTurns } from '../data/steps.ts';
@@ -8,10 +9,7 @@ import type { ReadTable } from './builder.ts';
 import { TableReader } from './reader.ts';
 import { tableOf } from './writer.ts';
 
-export { copyOf } from '../data/copy.ts';
-export { NotDataError } from '../data/rows.ts';
-
-/** `encode` throws NotDataError; `decode` throws MalformedBytesError. Both work in one go. */
+/** `encode` throws NotDataError, and `decode` throws MalformedBytesError. Neither pauses. */
 export const dataCodec: Codec<unknown> = {
   encode(value) {
     const pieces = [...tableOf(value)];
@@ -24,7 +22,7 @@ export const dataCodec: Codec<unknown> = {
   },
 };
 
-/** As `dataCodec.decode`, with turns of the event loop if the table is long. @throws MalformedBytesError */
+/** Decodes a table, with turns of the event loop if it is long. @throws MalformedBytesError */
 export async function tableIn(
   pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   byteLength: number,

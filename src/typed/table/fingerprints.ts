@@ -1,5 +1,6 @@
-// A fingerprint is a hash of what an object itself holds, without the objects in it, and takes bounded time. While a
-// state does not change, an object has one fingerprint. So an object whose fingerprint occurs once is not shared.
+// A fingerprint is a hash of what an object holds directly, without the objects inside it, and
+// takes bounded time. While a state does not change, an object keeps its fingerprint. So if a walk
+// meets a fingerprint only once, that object is not shared.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -7,14 +8,14 @@ import { Hash, tags } from '../data/hash.ts';
 import { ObjectTable } from '../data/long-lists.ts';
 import { type KeyLists, keysOf } from '../data/rows.ts';
 
-/** The values of an object, and the characters at each end of a text, that go into a fingerprint. */
+/** How many values of an object, and characters at each end of a text, go into a fingerprint. */
 const sampleLength = 32;
 
 /** Gives the fingerprints of one walk. */
 export class Fingerprints {
   readonly #hash = new Hash();
   readonly #keyLists: KeyLists;
-  /** Of objects with many keys. Their keys must not be listed again for each reference to them. */
+  /** The fingerprints of objects with many keys, so that each reference need not list the keys. */
   readonly #known = new ObjectTable<number>('inSteps');
   #valueCount = 0;
   #mayHoldObjects = false;
@@ -23,12 +24,12 @@ export class Fingerprints {
     this.#keyLists = keyLists;
   }
 
-  /** Grows with the time that was taken. */
+  /** A measure of the time spent so far. */
   get work(): number {
     return this.#valueCount + this.#known.work;
   }
 
-  /** An integer of 32 bits. */
+  /** The fingerprint of an object, an integer of 32 bits. */
   of(object: object): number {
     const hash = this.#hash.reset();
     this.#mayHoldObjects = false;
@@ -45,7 +46,7 @@ export class Fingerprints {
     return known ?? this.#ofProperties(object);
   }
 
-  /** Whether it is sure that an object holds no others. It must be the last that was given to `of`. */
+  /** Whether the object that was last passed to `of` certainly holds no other objects. */
   isLeaf(object: object): boolean {
     if (this.#mayHoldObjects) return false;
     // The values of an array include those of named properties.
@@ -113,11 +114,11 @@ export class Fingerprints {
   }
 }
 
-/** Tells of each fingerprint whether it was counted never, once or more often. It takes 6 to 16 bytes for each, outside the heap. */
+/** Counts each fingerprint as never, once or more often, in 6 to 16 bytes outside the heap. */
 export class FingerprintCounts {
-  /** Grows with the time that the tables have taken to grow. */
+  /** A measure of the time that the tables have taken to grow. */
   work = 0;
-  /** Hash tables, chosen by the highest bits, so that each grows by itself. A slot has the other bits and a count. */
+  /** The top 8 bits choose a table, which grows alone. A slot has the other bits and a count. */
   readonly #shelves = Array.from({ length: 256 }, () => new Int32Array(256));
   readonly #sizes = new Int32Array(256);
 

@@ -1,30 +1,33 @@
-// Which row of a table refers to which, with a hash of each row's own cells, outside the heap. The digest of a state is
-// folded from it. It is the hash of the tree that a program sees by following references, so it does not tell whether
-// two equal parts are one object: a constant that `apply` stores is one object before a restore, and two after it.
+// Records which row of a table refers to which, with a hash of each row's own cells, outside the
+// heap. Folding this graph gives the digest of a state. The digest is the hash of the tree that a
+// program sees by following references, so it does not tell whether two equal parts are one object.
+// It must not: a constant that `apply` stores is one object before a restore, and two objects after
+// it.
 
 import { Hash, tags } from '../data/hash.ts';
 import { Integers } from '../data/long-lists.ts';
 import { pause, type Steps, stepWork } from '../data/steps.ts';
 
 export interface Graph {
-  /** By row: the halves of its hash. `fold` adds to it the rows that it refers to. */
+  /** By row: the two halves of its hash. `fold` mixes in the hashes of the rows it refers to. */
   readonly lows: Integers;
   readonly highs: Integers;
   /** By row: the exclusive end of its references in `edges`. */
   readonly edgeEnds: Integers;
-  /** The rows that the rows refer to, in the order of their cells. */
+  /** The target row of each reference, in the order of rows and cells. */
   readonly edges: Integers;
 }
 
-/** A graph in which the hash of each row covers all that it leads to. The arrays are by row. */
+/** A graph in which each row's hash covers all that the row leads to. The arrays are by row. */
 export interface FoldedGraph extends Graph {
   /** The order of the first visits, from 1. */
   readonly serials: Int32Array;
-  /** How many objects precede the row in the tree, in which a shared object counts each time. Modulo 2^32. */
+  /** The objects before the row in the tree, modulo 2^32. A shared object counts each time. */
   readonly positions: Int32Array;
   /**
-   * The objects in the tree of a row that is closed, or 0. A row is closed if it leads to none that was open at its
-   * first visit. Only then its hash means the same in every place.
+   * The number of objects in a closed row's tree; 0 for other rows. A row is closed if it leads to
+   * no row that was still being hashed at its first visit. Only a closed row's hash means the same
+   * wherever the row occurs.
    */
   readonly sizes: Int32Array;
 }
@@ -34,14 +37,14 @@ export function newGraph(): Graph {
   return { lows, highs, edgeEnds: new Integers(), edges: new Integers() };
 }
 
-/** The place in `edges` of the first reference of a row. */
+/** The position in `edges` of the first reference of a row. */
 export function firstEdgeOf({ edgeEnds }: Graph, row: number): number {
   return row === 0 ? 0 : edgeEnds.at(row - 1);
 }
 
 /**
- * Hashes the rows depth first, each once. A reference into a cycle has no hash to give, and counts by how far back it
- * leads. The graph must have a row, and is changed.
+ * Hashes the rows depth first, each once. A reference into a cycle has no hash yet, and counts by
+ * how far back it leads. The graph must have at least one row, and is changed in place.
  */
 export function* fold(graph: Graph): Steps<FoldedGraph> {
   const { lows, highs, edgeEnds, edges } = graph;
@@ -95,8 +98,8 @@ export function* fold(graph: Graph): Steps<FoldedGraph> {
 }
 
 /**
- * A shortest way from the first row to another: for each row on it, which of its references to follow. It lists the
- * last row first. The graph needs only the rows before `row`.
+ * A shortest route from the first row to `row`. For each row on the route, last row first, it says
+ * which of that row's references to follow. The graph needs only the rows before `row`.
  */
 export function* routeTo(graph: Graph, row: number): Steps<Integers> {
   const { edges, edgeEnds } = graph;

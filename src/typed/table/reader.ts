@@ -1,6 +1,7 @@
-// Reads the text of a table as it arrives, in pieces that may end anywhere. It keeps no more than one unfinished cell,
-// and of a long text only what is decoded. What the cells mean is decided in `table-builder.ts`.
-// `JSON.parse` would need whole rows, and it enters short texts into a table of V8 that blocks when it grows.
+// Reads the text of a table as it arrives, in pieces that may end anywhere. The reader keeps at
+// most one unfinished cell, and decodes a long text part by part. `builder.ts` decides what the
+// cells mean. `JSON.parse` is not used, because it needs whole rows, and interns short texts in a
+// table of V8 that blocks the thread when it grows.
 
 import { constants } from 'node:buffer';
 import { jsonIn } from '../data/json-codec.ts';
@@ -25,7 +26,7 @@ const namedValues = new Map<string, unknown>([
 /** Its methods throw MalformedBytesError. */
 export class TableReader {
   readonly #builder = new TableBuilder();
-  /** From `#at` on they are unread. */
+  /** The present bytes, which are unread from `#at` on. */
   #bytes: Buffer = Buffer.alloc(0);
   #at = 0;
   /** 0 between lines, 1 in a line, 2 in a row. */
@@ -36,17 +37,16 @@ export class TableReader {
   readonly #head: unknown[] = [];
   /** The decoded parts of an unfinished text. */
   #parts: string[] = [];
-  /** Recent texts by a hash. Equal texts are mostly one string in a running state, and should be so in a restored one. */
+  /** Recent texts by hash. Equal texts mostly share one string, and should after a restore too. */
   readonly #recent: (string | undefined)[];
   readonly #recentHashes: Int32Array;
 
-  /** @param byteLength of the whole table, or a guess */
+  /** @param byteLength the size of the whole table, or a guess */
   constructor(byteLength: number) {
     this.#recent = new Array<string | undefined>(byteLength > 4_096 ? 4_096 : 16);
     this.#recentHashes = new Int32Array(this.#recent.length);
   }
 
-  /** As that of the builder. */
   get imminentHeapBytes(): number {
     return this.#builder.imminentHeapBytes;
   }
@@ -87,7 +87,7 @@ export class TableReader {
     }
   }
 
-  /** Passes over white space. */
+  /** Skips white space, and returns the next byte without consuming it. */
   #nextSign(): number | undefined {
     for (; this.#at < this.#bytes.length; this.#at++) {
       const sign = this.#bytes[this.#at] as number;
@@ -177,7 +177,7 @@ export class TableReader {
     return this.#shortText(start, end, hash);
   }
 
-  /** Makes no string if the text is recent, as the names of kinds and properties are. */
+  /** Reuses a recent string if it can, as it does for the names of kinds and properties. */
   #shortText(start: number, end: number, hash: number): string {
     const bytes = this.#bytes;
     const slot = hash & (this.#recent.length - 1);
@@ -204,7 +204,7 @@ export class TableReader {
     return text;
   }
 
-  /** Decodes the unfinished text up to its last whole character, and leaves a quote and the rest to be read. */
+  /** Decodes the whole characters of an unfinished text, and leaves a quote and the rest unread. */
   #takePart(): void {
     const bytes = this.#bytes;
     let end = bytes.length - 1;

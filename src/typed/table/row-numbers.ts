@@ -1,6 +1,7 @@
-// Gives each object of a value one number, however often the value refers to it, with little heap. The first objects are
-// remembered by identity. For a larger value a census counts fingerprints first, and then only objects that look like
-// another one, or are shared, need to be remembered.
+// Gives each object of a value one number, however often the value refers to it, with little heap.
+// The first objects are remembered by identity. For a larger value, a census first counts all
+// fingerprints. Only objects whose fingerprint occurs more than once can be shared, so only they
+// need to be remembered.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Items, ObjectTable } from '../data/long-lists.ts';
@@ -16,7 +17,7 @@ import {
 import { pause, type Steps, stepWork } from '../data/steps.ts';
 import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
 
-/** A value with no more objects needs no census. */
+/** This many objects are remembered by identity. Only a larger value needs a census. */
 export const firstCountMax = 32_768;
 
 export class RowNumbers {
@@ -38,17 +39,17 @@ export class RowNumbers {
     return this.#counts === undefined && this.#first.size === firstCountMax;
   }
 
-  /** Of the objects that are remembered by identity. */
+  /** The number of objects that are remembered by identity. */
   get rememberedCount(): number {
     return this.#first.size + this.#lookAlikes.size;
   }
 
-  /** Grows with the time that fingerprints and tables have taken. */
+  /** A measure of the time that fingerprints and tables have taken. */
   get work(): number {
     return this.#fingerprints.work + this.#lookAlikes.work;
   }
 
-  /** An object that is new gets the next number. */
+  /** The number of an object's row. A new object gets the next number. */
   numberOf(object: object): number {
     const first = this.#first.get(object);
     if (first !== undefined) return first;
@@ -56,7 +57,8 @@ export class RowNumbers {
     if (this.#counts === undefined) this.#first.set(object, next);
     else {
       const fingerprint = this.#fingerprints.of(object);
-      // It is counted again, so that a cycle ends even if a faulty read has made it after the census.
+      // The fingerprint is counted again, so that the walk ends even in a cycle that a read has
+      // wrongly created after the census.
       if (this.#counts.add(fingerprint) !== 1) {
         const known = this.#lookAlikes.get(object, fingerprint);
         if (known !== undefined) return known;
@@ -93,7 +95,7 @@ export class RowNumbers {
           if (this.#isStepOver(census)) yield pause;
         }
       } catch (error) {
-        // The writer comes to the same object, and knows its path.
+        // The writer will reach the same object, and report it with its path.
         if (!(error instanceof NotDataError)) throw error;
       }
     }
@@ -134,7 +136,7 @@ interface Census {
   readonly counts: FingerprintCounts;
   /** Objects whose cells are still to be counted. */
   readonly waiting: Items<object>;
-  /** Those whose fingerprint was not new. */
+  /** The objects that were entered although their fingerprint was not new. */
   readonly entered: ObjectTable<true>;
   cellCount: number;
   /** The work at the end of the last step. */

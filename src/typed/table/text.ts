@@ -1,15 +1,15 @@
-// Writes the cells of a table as the bytes that `JSON.stringify` would give, and hands them out in pieces.
+// Writes the cells of a table as the bytes that `JSON.stringify` would give, in pieces.
 
-/** A piece ends after the cell with which it has this many bytes. */
+/** A piece ends after the cell that brings it to this many bytes. */
 export const pieceBytes = 65_536;
 
 const quote = 0x22;
 const backslash = 0x5c;
 
 export class TableText {
-  /** Of the piece that is being written. */
+  /** The bytes in the piece that is being written. */
   length = 0;
-  /** Of all pieces that were taken. */
+  /** The bytes in all pieces that were taken. */
   takenBytes = 0;
   #bytes = Buffer.allocUnsafe(256);
 
@@ -22,19 +22,19 @@ export class TableText {
     return piece;
   }
 
-  /** A few characters of ASCII, as they are. */
+  /** Writes a few ASCII characters without escaping them. */
   signs(text: string): void {
     const bytes = this.#room(text.length);
     for (let at = 0; at < text.length; at++) bytes[this.length + at] = text.charCodeAt(at);
     this.length += text.length;
   }
 
-  /** Any text, as it is. */
+  /** Writes any text without escaping it. */
   raw(text: string): void {
     this.length += this.#room(3 * text.length).write(text, this.length);
   }
 
-  /** A comma and the cell of a primitive. */
+  /** Writes a comma and the cell of a primitive. */
   primitive(value: unknown): void {
     if (typeof value === 'string') this.#text(value);
     else if (typeof value === 'number' && Object.is(value & 0x7fff_ffff, value)) {
@@ -47,7 +47,7 @@ export class TableText {
     else this.signs(typeof value === 'number' ? `,["${value}"]` : ',["undefined"]');
   }
 
-  /** A comma and the cell that refers to a row. */
+  /** Writes a comma and a cell that refers to a row. */
   reference(rowNumber: number): void {
     this.signs(',[');
     this.#digits(rowNumber);

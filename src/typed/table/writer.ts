@@ -1,6 +1,7 @@
-// Writes a value as a table, in pieces of bounded size and work, also inside one row or one cell. Rows are numbered
-// breadth first, so equal values give equal bytes. On its way it notes the graph of the rows, from which the digest
-// and the path of a flaw are found. The format: docs/internals/typed-format.md.
+// Writes a value as a table, in pieces of bounded size and work, even within one row or cell. Rows
+// are numbered breadth first, so equal values give equal bytes. The writer also records the graph
+// of the rows, which gives the digest, and the path of a part that is not data.
+// docs/internals/typed-format.md describes the format.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -26,35 +27,35 @@ import { pieceBytes, TableText } from './text.ts';
 export interface WrittenTable {
   readonly byteLength: number;
   readonly graph: Graph;
-  /** Of the objects that had to be remembered by identity. */
+  /** The number of objects that had to be remembered by identity. */
   readonly rememberedCount: number;
   /** The collection with the most cells, if one has more than a batch. */
   readonly largest: object | undefined;
-  /** It holds for as long as the value does not change. */
+  /** The keys of wide objects. They stay valid until the value changes. */
   readonly keyLists: KeyLists;
 }
 
-/** About the characters after which a line ends. Earlier releases read a line at once. */
+/** A line ends after about this many characters, since earlier releases read a line at once. */
 const lineSize = 65_536;
 
 interface Writer {
   readonly text: TableText;
-  /** Of the row that is being written, without the rows that it refers to. */
+  /** The hash of the row that is being written, without the rows that it refers to. */
   readonly hash: Hash;
   readonly graph: Graph;
   readonly numbers: RowNumbers;
   readonly keyLists: KeyLists;
-  /** Of the present line: the characters of its texts, and 4 for each cell. */
+  /** The size of the present line: the characters of its texts, and 4 for each cell. */
   size: number;
   /** Counts references and batches, which may take longer than their bytes show. */
   work: number;
-  /** The work of the writer and of its numbers at which the present piece ends. */
+  /** The present piece ends when `work` plus the work of `numbers` reaches this value. */
   workEnd: number;
 }
 
 /**
- * The table of a value, in pieces that the caller may keep. Some may be empty. If the value changes between two pieces,
- * the table has some of the changes, and can be read.
+ * The table of a value, in pieces that the caller may keep. Some pieces may be empty. If the value
+ * changes between two pieces, the table has only some of the changes, but can still be read.
  *
  * @throws NotDataError with the path
  */
@@ -91,7 +92,7 @@ export function* tableOf(root: unknown): Steps<WrittenTable> {
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
 }
 
-/** One generator does all rows, because one for each would double the time of small ones. @returns the largest collection */
+/** Writes all rows: a generator per row would double the time. @returns the largest collection */
 function* writeRows(writer: Writer): Steps<object | undefined> {
   const { numbers, keyLists } = writer;
   const { objects } = numbers;
@@ -104,7 +105,7 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
     if (isBytes(row.kind)) yield* writeBytes(writer, object as Uint8Array);
     let count = 0;
     for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
-      // A short array is its own batch, and a faulty read may change it.
+      // A short array is its own batch, and a read may wrongly change its length.
       const { length } = cells;
       for (let at = 0; at < length; at++) {
         const cell = cells[at];

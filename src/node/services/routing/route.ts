@@ -29,8 +29,6 @@ import { probed, writeProbe } from '../../shared/telemetry/probes.ts';
 import { writeOnce } from '../sessions/sessions.ts';
 import type { Services } from '../state/context.ts';
 
-export { hashOfKey };
-
 /** @throws INVALID_ARGUMENT */
 export function routeOf(services: Services, key: unknown): Route {
   return new KeyRoute(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));

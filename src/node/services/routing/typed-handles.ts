@@ -5,14 +5,16 @@ import type { ProposalInput, StateMachine } from '../../../ports/state-machine.t
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
+import { copyOf } from '../../../typed/data/copy.ts';
 import { jsonCodec } from '../../../typed/data/json-codec.ts';
+import { NotDataError } from '../../../typed/data/rows.ts';
 import {
   instanceOf,
   type Machine,
   type RestorableInstance,
   refusedArgument,
 } from '../../../typed/machine.ts';
-import { copyOf, NotDataError, tableIn } from '../../../typed/table/data-codec.ts';
+import { tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
 import { partitionMoved } from '../../replica/proposals/errors.ts';
 import type { CommitResult, ReadOptions, WriteOptions } from '../../shared/api/calls.ts';
