@@ -213,7 +213,7 @@ export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
 export const verifyMsMax = 120_000;
 
 /** The leader has this share of the caller's time, so that its answer arrives although a replica is slow. */
-export const leaderShare = 0.9;
+const leaderShare = 0.9;
 
 export interface CompareRequest {
   readonly partitionId: PartitionId;
