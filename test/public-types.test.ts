@@ -31,7 +31,7 @@ test('no public type is any', () => {
     for (const [, target = ''] of read(file).matchAll(/(?:from |import\()["'](\.[^"']+)/g))
       files.add(declarationOf(file, '..', target));
   }
-  assert.ok(files.has('dist/node/typed/api.d.ts'), 'imports are followed');
+  assert.ok(files.has('dist/node/shared/api/typed.d.ts'), 'imports are followed');
   assert.deepEqual(
     [...files].filter((file) => /\bany\b/.test(read(file)) && anyCount(read(file)) > 0),
     [],

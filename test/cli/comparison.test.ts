@@ -99,8 +99,8 @@ test('a key in a path neither controls the terminal nor begins a line', () => {
   const path = '$.\u001b[2J\u202e\nall replicas are equal';
   const partitions = [{ ...equal, outcome: 'different', groups: [['a'], ['b']], path }] as const;
   const json = { outcome: 'different', partitions } as const;
-  const question = rebuildPrompt(json, { partition: 1, node: 'b', from: 'a' });
-  for (const text of [verificationText(json), question]) {
+  const prompt = rebuildPrompt(json, { partition: 1, node: 'b', from: 'a' });
+  for (const text of [verificationText(json), prompt]) {
     assert.ok(text.includes(String.raw`at $.\u001b[2J\u202e\nall replicas are equal`), text);
     assert.match(text, /--node NODE --from TRUSTED/, 'of two, neither is the suspect');
   }

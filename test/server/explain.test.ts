@@ -137,7 +137,7 @@ test('a disk is nearly full by its share or by its bytes, and a store that canno
   assert.equal(node.report().disk.space, undefined);
 });
 
-test('the command explains a cluster, a partition and a key, and refuses other questions', async (t) => {
+test('the command explains a cluster, a partition and a key, and refuses other parameters', async (t) => {
   const data = mkdtempSync(path.join(tmpdir(), 'kommander-explain-'));
   const url = await singleServer(t, { wal: 'segment', data });
   t.after(() => rmSync(data, { recursive: true }));
@@ -213,9 +213,14 @@ test('the reference lists every cause, in order', () => {
 });
 
 test('every command that a finding names exists, with its flags', () => {
-  const files = globSync(['src/node/diagnosis/*.ts', 'src/server/http/operators/starting.ts'], {
-    cwd: root,
-  });
+  const files = globSync(
+    [
+      'src/node/services/diagnosis/*.ts',
+      'src/{base,node/shared}/wording.ts',
+      'src/server/http/operators/starting.ts',
+    ],
+    { cwd: root },
+  );
   const named = [
     ...files
       .map(read)

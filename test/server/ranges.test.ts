@@ -162,7 +162,7 @@ test('a look begins a bounded number of changes, and failed ones wait for the ne
   );
 });
 
-test('a listing has every key once, whatever is split or merged between its questions', async (t) => {
+test('a listing has every key once, whatever is split or merged between its queries', async (t) => {
   const { node, put, finish } = await openStore(t, 1);
   const keys = keysOf(answeredKeysMax + 50);
   await put(keys);

@@ -4,7 +4,6 @@
 
 import { createHash } from 'node:crypto';
 import { type FileHandle, lstat, mkdir, open, rename, rm } from 'node:fs/promises';
-import { constants } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -20,6 +19,7 @@ import {
   manifestBytesMax,
 } from '../../node/shared/formats/backup.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
+import { isOutOfSpace } from '../../wal/files/files.ts';
 
 const manifestName = 'manifest.json';
 const pieceBytesMax = 262_144;
@@ -86,12 +86,10 @@ function isSystemError(error: unknown): error is NodeJS.ErrnoException {
 }
 
 function notWritten(path: string, cause: NodeJS.ErrnoException): KommanderError {
-  // Node.js has no name for the error code of an exceeded quota.
-  const isFull = cause.code === 'ENOSPC' || cause.errno === -constants.errno.EDQUOT;
   const details = { argument: 'directory', path };
   return new KommanderError(
     `the backup cannot be written to ${path}: ${cause.message}; the incomplete backup was removed`,
-    { code: isFull ? 'DISK_FULL' : 'INVALID_ARGUMENT', details, cause },
+    { code: isOutOfSpace(cause) ? 'DISK_FULL' : 'INVALID_ARGUMENT', details, cause },
   );
 }
 

@@ -75,7 +75,7 @@ export function logsIn(survey: StoreSurvey): PlannedLog[] {
 }
 
 export function memberIds({ members }: Plan): readonly string[] {
-  return Array.isArray(members) ? members : Object.keys(members);
+  return Array.isArray(members) ? (members as readonly string[]) : Object.keys(members);
 }
 
 /** @throws INVALID_ARGUMENT */

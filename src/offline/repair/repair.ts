@@ -17,7 +17,7 @@ import {
   partitionText,
   placeStore,
 } from '../stores/build.ts';
-import { openClosedStore } from '../stores/engines.ts';
+import { withClosedStore } from '../stores/engines.ts';
 import { countedItems, entryCounter, type Progress } from '../stores/progress.ts';
 import { reportOf, type WalReport } from '../stores/report.ts';
 import { hardStateAfter, type PartitionRepair, repairedItems } from './entries.ts';
@@ -56,8 +56,7 @@ export async function repairStore(
     await placeStore(draft, target);
     return { outcome: 'resumed', repairs: [] };
   }
-  const store = await openClosedStore(target);
-  try {
+  return await withClosedStore(target, async (store) => {
     const report = await reportOf(store, {
       digest: true,
       progress: entryCounter('read', progress),
@@ -73,9 +72,7 @@ export async function repairStore(
     await buildStore({ engine: store.engine, draft, source: store.path, items, check });
     const keptAs = await swap(target, draft);
     return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
-  } finally {
-    await store.close();
-  }
+  });
 }
 
 async function isFinished(draft: string): Promise<boolean> {

@@ -4,7 +4,6 @@
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
-import { errorCodeOf } from '../../base/thrown.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../../raft/types.ts';
 import { copySnapshots } from '../../wal/closed/snapshot-copy.ts';
@@ -16,6 +15,7 @@ import {
   surveyStore,
 } from '../../wal/closed/store-survey.ts';
 import { publishMark, syncDirectory, withholdMark } from '../../wal/directory/store-directory.ts';
+import { unlessMissing } from '../../wal/files/files.ts';
 import type { WalEngine } from './engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
 
@@ -91,13 +91,8 @@ export function notPlaced(
 }
 
 /** Names in a directory; undefined if it does not exist. */
-export async function namesIn(path: string): Promise<readonly string[] | undefined> {
-  try {
-    return await readdir(path);
-  } catch (error) {
-    if (errorCodeOf(error) === 'ENOENT') return undefined;
-    throw error;
-  }
+export function namesIn(path: string): Promise<readonly string[] | undefined> {
+  return unlessMissing(readdir(path));
 }
 
 /** The differences between two stores, in words. Only the division of the entries into runs may differ. */

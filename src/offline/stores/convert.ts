@@ -5,7 +5,7 @@
 import { resolve, sep } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import { buildStore, differences, namesIn, placeStore } from './build.ts';
-import { engineNamed, openClosedStore } from './engines.ts';
+import { engineNamed, withClosedStore } from './engines.ts';
 import { countedItems, entryCounter, type Progress } from './progress.ts';
 import { reportOf } from './report.ts';
 
@@ -33,8 +33,7 @@ export async function convertStore(
     });
   if (((await namesIn(to)) ?? []).length > 0) throw bad('is not empty');
   if (to.startsWith(resolve(from) + sep)) throw bad(`lies in ${from}, which is only read`);
-  const source = await openClosedStore(from);
-  try {
+  return await withClosedStore(from, async (source) => {
     const { survey } = await reportOf(source, {
       digest: true,
       progress: entryCounter('read', progress),
@@ -57,7 +56,5 @@ export async function convertStore(
     });
     await placeStore(draft, to);
     return { from, to, partitionCount: survey.partitions.length, entryCount };
-  } finally {
-    await source.close();
-  }
+  });
 }

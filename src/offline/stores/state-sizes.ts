@@ -4,16 +4,13 @@ import { readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { StateSize } from '../../node/shared/api/memory.ts';
 import { snapshotFileOf } from '../../wal/closed/snapshot-copy.ts';
-import { isMissing } from '../../wal/files/files.ts';
+import { unlessMissing } from '../../wal/files/files.ts';
 import { finishedEnd } from '../../wal/snapshots/snapshot-files.ts';
 
 /** The newest snapshot of each partition that holds keys, largest first. @throws an error of the file system */
 export async function storedStates(data: string): Promise<StateSize[]> {
   const directory = dirname(join(data, snapshotFileOf('any')));
-  const names = await readdir(directory).catch((error: unknown) => {
-    if (isMissing(error)) return [];
-    throw error;
-  });
+  const names = (await unlessMissing(readdir(directory))) ?? [];
   const snapshots = names.flatMap((name) => {
     const [, partition, index] = /^p([1-9]\d*)-i(\d+)-/.exec(name) ?? [];
     if (partition === undefined || !name.endsWith(finishedEnd)) return [];

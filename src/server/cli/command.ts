@@ -2,9 +2,9 @@
 
 import { type Command, Option } from 'commander';
 import { must } from '../../base/assert.ts';
-import { clientVariables, tokenVariable } from '../input/client-variables.ts';
 import { booleanIn, nameAmong } from '../input/spellings.ts';
 import { defaultUrl } from '../input/urls.ts';
+import { clientVariables, tokenVariable } from '../input/variables.ts';
 import { flagOf, helpOf, type OptionTable } from '../options/table.ts';
 
 export interface CommandText {

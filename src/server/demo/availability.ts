@@ -20,7 +20,7 @@ export class Availability {
   acknowledged(partition: number, nowMs: number): void {
     const lastMs = this.#lastMs.get(partition);
     if (lastMs === undefined) return;
-    if (nowMs - lastMs > this.#longestMs) this.#longestMs = nowMs - lastMs;
+    this.#longestMs = Math.max(this.#longestMs, nowMs - lastMs);
     this.#recentMs = Math.max(this.#recentMs, nowMs - lastMs);
     this.#lastMs.set(partition, nowMs);
   }

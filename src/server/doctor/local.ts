@@ -6,7 +6,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import { listed } from '../../base/wording.ts';
 import { type Address, lookUpNodes, type Reply } from '../../offline/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { tokenVariable } from '../input/client-variables.ts';
+import { tokenVariable } from '../input/variables.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { credentialsOf } from '../remote/http-client.ts';
 import { type Target, targetAt } from '../remote/target.ts';

@@ -1,8 +1,19 @@
 // Environment variables as a source of options: finds unknown ones, and removes the quotes and blanks that files of variables
 // leave in the values.
 
-import type { Environment } from './client-variables.ts';
 import { usageError } from './usage-error.ts';
+
+/** The variables of commands that ask a cluster. `serve` accepts and ignores them, so that one environment serves a node and the commands beside it. */
+export const clientVariables = {
+  url: 'KOMMANDER_URL',
+  profile: 'KOMMANDER_PROFILE',
+  profileFile: 'KOMMANDER_PROFILE_FILE',
+} as const;
+
+/** Also an option of `serve`. */
+export const tokenVariable = 'KOMMANDER_HTTP_TOKEN';
+
+export type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
  * Refuses unknown variables that begin with `KOMMANDER_`: a misspelt one must not be ignored.

@@ -4,15 +4,15 @@
 // To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and a default. Read it
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { servedRows as node } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { Endpoint } from '../../index.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
-import { clientVariables } from '../input/client-variables.ts';
 import { nameAmong } from '../input/spellings.ts';
-import { checkVariables, plainText } from '../input/variables.ts';
+import { usageError } from '../input/usage-error.ts';
+import { checkVariables, clientVariables, plainText } from '../input/variables.ts';
 import { checkDirectory, readWrittenText } from '../input/written-file.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
@@ -408,11 +408,7 @@ function readConfig(
   readText: (path: string) => string,
 ): Readonly<Record<string, unknown>> {
   const fail = (problem: string, cause?: unknown): KommanderError =>
-    new KommanderError(`--config: ${path} ${problem}`, {
-      code: 'INVALID_OPTION',
-      details: { option: configName, value: path },
-      cause,
-    });
+    usageError(`--config: ${path} ${problem}`, { option: configName, value: path }, cause);
   try {
     return parseWrittenObject(readText(path), path);
   } catch (error) {

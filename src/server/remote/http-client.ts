@@ -15,9 +15,9 @@ import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import { readTokenFile } from '../http/tokens.ts';
-import { type Environment, tokenVariable } from '../input/client-variables.ts';
 import { parseTokens } from '../input/token-lines.ts';
 import { usageError } from '../input/usage-error.ts';
+import { type Environment, tokenVariable } from '../input/variables.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 
 /** Milliseconds after which TCP probes an idle connection. */

@@ -3,9 +3,8 @@
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
-import { clientVariables, type Environment } from '../input/client-variables.ts';
 import { defaultUrl, nodeUrls } from '../input/urls.ts';
-import { plainText } from '../input/variables.ts';
+import { clientVariables, type Environment, plainText } from '../input/variables.ts';
 import { note } from '../terminal/output.ts';
 import { type CredentialFlags, type Credentials, credentialsOf } from './http-client.ts';
 import { badProfile, loadProfiles, type Profile } from './profiles.ts';

@@ -167,7 +167,7 @@ function ownFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
   const missing = certificateFile === undefined ? 'tlsCertificate' : 'tlsKey';
   throw misfit(
     missing,
-    `${wordsOf(options, user)} needs ${flagOf(missing)} FILE; "kommander certs dev" makes files for a trial`,
+    `${flagOf(user)} ${options[user]} needs ${flagOf(missing)} FILE; "kommander certs dev" makes files for a trial`,
   );
 }
 
@@ -180,13 +180,8 @@ function peerFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
   if (tlsPins !== undefined) return { ...files, pins: readPinFile(tlsPins) };
   throw misfit(
     'tlsCa',
-    `${wordsOf(options, user)} needs --tls-ca FILE, the authorities of the other nodes, or --tls-pins FILE, their keys`,
+    `${flagOf(user)} ${options[user]} needs --tls-ca FILE, the authorities of the other nodes, or --tls-pins FILE, their keys`,
   );
-}
-
-/** `--security mtls` */
-function wordsOf(options: ServeOptions, name: SecurityOption): string {
-  return `${flagOf(name)} ${options[name]}`;
 }
 
 function secretOf({

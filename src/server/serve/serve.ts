@@ -18,7 +18,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import { isReachedByPeers } from '../../transport/network.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import { type HttpApi, openHttpApi } from '../http/api.ts';
+import { openHttpApi } from '../http/api.ts';
 import { followCatchUp, newCatchUp } from '../http/catch-up.ts';
 import type { KeyValueService, ServerStart } from '../http/service.ts';
 import { clusterOptionsOf, usualPartitionCount } from '../options/cluster.ts';
@@ -109,11 +109,15 @@ export async function openServer(
     const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
     const limits = { ...options, partitionsMin };
     startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
-    const close = once(() => {
+    const closeAll = async (): Promise<void> => {
       closing.abort();
       watches.close();
-      return closeServer(api, node);
-    });
+      await api.drain(drainMsMax);
+      await node.close();
+      await api.close();
+    };
+    let closed: Promise<void> | undefined;
+    const close = (): Promise<void> => (closed ??= closeAll());
     return { node, http: api.endpoint, log, removed, close };
   } catch (error) {
     await api.close();
@@ -311,20 +315,6 @@ function waitForStop(options: ServeOptions): Promise<string> {
     process.stdin.on('error', () => resolve('the standard input failed'));
     process.stdin.resume();
   });
-}
-
-async function closeServer(api: HttpApi, node: KommanderNode): Promise<void> {
-  await api.drain(drainMsMax);
-  await node.close();
-  await api.close();
-}
-
-function once(close: () => Promise<void>): () => Promise<void> {
-  let closing: Promise<void> | undefined;
-  return () => {
-    closing ??= close();
-    return closing;
-  };
 }
 
 /** Whether `work` ended in time. @throws its error */

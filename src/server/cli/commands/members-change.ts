@@ -245,7 +245,7 @@ async function carryOut(change: Change, wanted: MembersRequest): Promise<void> {
   do {
     const timeoutMs = Math.min(told === '' ? firstRequestMs : requestMs, restMsOf(change));
     try {
-      await post(change.target, { ...wanted, timeoutMs });
+      await callRoute(change.target, '/v1/members', { body: { ...wanted, timeoutMs } });
       return;
     } catch (error) {
       // The node that is asked has completed its own removal between two requests.
@@ -283,12 +283,5 @@ function interrupted(error: unknown): unknown {
 }
 
 function planOf({ target }: Change, wanted: MembersRequest): Promise<StepsJson> {
-  return post(target, { ...wanted, plan: true });
-}
-
-function post(
-  target: Target,
-  wanted: MembersRequest & { readonly plan?: true; readonly timeoutMs?: number },
-): Promise<StepsJson> {
-  return callRoute(target, '/v1/members', { body: wanted });
+  return callRoute(target, '/v1/members', { body: { ...wanted, plan: true } });
 }

@@ -91,11 +91,9 @@ export function addMembersCommands(program: Command): void {
     examples: { 'Let d vote': 'kommander members promote d' },
   })
     .argument('<NODE>')
-    .action(async (node: string, _flags: object, command: Command) => {
-      await runChange(command, (change) =>
-        switchRole(change, node, { from: 'learner', to: 'voter' }),
-      );
-    });
+    .action((node: string, _flags: object, command: Command) =>
+      runChange(command, (change) => switchRole(change, node, { from: 'learner', to: 'voter' })),
+    );
   addChange(members, {
     name: 'demote',
     summary: 'make a voter a learner, wherever it votes',
@@ -104,11 +102,9 @@ export function addMembersCommands(program: Command): void {
     },
   })
     .argument('<NODE>')
-    .action(async (node: string, _flags: object, command: Command) => {
-      await runChange(command, (change) =>
-        switchRole(change, node, { from: 'voter', to: 'learner' }),
-      );
-    });
+    .action((node: string, _flags: object, command: Command) =>
+      runChange(command, (change) => switchRole(change, node, { from: 'voter', to: 'learner' })),
+    );
   addChange(members, {
     name: 'remove',
     summary: 'take a node out of the cluster for good, or only out of --partitions',
@@ -118,9 +114,9 @@ export function addMembersCommands(program: Command): void {
     },
   })
     .argument('<NODE>')
-    .action(async (node: string, _flags: object, command: Command) => {
-      await runChange(command, (change) => removeNode(change, oneNode('NODE', node)));
-    });
+    .action((node: string, _flags: object, command: Command) =>
+      runChange(command, (change) => removeNode(change, oneNode('NODE', node))),
+    );
   addChange(members, {
     name: 'replace',
     summary: 'give NEW, which was started with --join, the roles of OLD, and remove OLD',

@@ -1,7 +1,7 @@
 // `kommander profiles`: checks and lists the profile file. Its help says how to write one.
 
 import type { Command } from 'commander';
-import { clientVariables } from '../../input/client-variables.ts';
+import { clientVariables } from '../../input/variables.ts';
 import { loadProfiles, profileSample } from '../../remote/profiles.ts';
 import { show } from '../../terminal/output.ts';
 import { alignedLines } from '../../terminal/table.ts';
