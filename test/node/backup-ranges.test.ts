@@ -181,7 +181,7 @@ test('a backup gives up on a merge that does not end, and says so', async (t) =>
 });
 
 /** Only a has partition 1. */
-async function lending(options: Parameters<typeof opened>[0] = {}): Promise<NodeCluster> {
+async function withRemoteCopy(options: Parameters<typeof opened>[0] = {}): Promise<NodeCluster> {
   const cluster = await opened(options);
   await write(cluster, 'x');
   await cluster.drive(cluster.node('a').setMembers({ b: 'none', c: 'none' }, { partitions: [1] }));
@@ -192,7 +192,7 @@ async function lending(options: Parameters<typeof opened>[0] = {}): Promise<Node
 for (const kind of ['state', 'log']) {
   test(`the ${kind} of a partition on another node comes in small pieces, also if responses are lost`, async (t) => {
     const options = kind === 'log' ? { machine: undefined } : {};
-    await using cluster = await lending(options);
+    await using cluster = await withRemoteCopy(options);
     for (const letter of 'pqrs')
       await cluster.drive(cluster.node('a').replicate(1, 'put', text(letter.repeat(200_000))));
     const sizes: number[] = [];
@@ -216,7 +216,7 @@ for (const kind of ['state', 'log']) {
 }
 
 test('a copy is lent as long as its backup runs, and no longer', async (t) => {
-  await using cluster = await lending({ settings: { electionTicks: 4, tickMs: 25 } });
+  await using cluster = await withRemoteCopy({ settings: { electionTicks: 4, tickMs: 25 } });
   const begin = async (): ReturnType<typeof pausedAt> => {
     const backup = await pausedAt(cluster, 'b', 'partition-1.state');
     await cluster.drive(cluster.node('a').checkpoint(1));
@@ -243,8 +243,8 @@ test('a copy is lent as long as its backup runs, and no longer', async (t) => {
   await assertRetryable(cluster, silent.rest(), /^PARTITION_BUSY .*"a" has dropped its copy/);
 });
 
-test('a backup tells the trouble of the node that lends a copy', async () => {
-  await using cluster = await lending({ settings: { proposalTimeoutMs: 500 } });
+test('a backup tells the trouble of the node that holds a copy', async () => {
+  await using cluster = await withRemoteCopy({ settings: { proposalTimeoutMs: 500 } });
   cluster.seat('a').disk.snapshotState = 'full';
   await assert.rejects(piecesOf(cluster, 'b'), { code: 'DISK_FULL', message: /"a"/ });
   cluster.seat('a').disk.snapshotState = 'good';

@@ -2,39 +2,46 @@
 // requests and pauses follow.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/node-id.ts';
+import { takesCalls } from '../peers/calls.ts';
 import { isConnected } from '../peers/table.ts';
+import { submitProposal } from '../replica/proposals/proposals.ts';
+import { isLeading, partitionOf } from '../replica/replicas.ts';
 import type { Partition } from '../replica/state/partition.ts';
+import { LocalOrigin, systemProposal } from '../replica/state/proposals.ts';
+import type { CommitResult } from '../shared/api/calls.ts';
+import { badArgument } from '../shared/bad-argument.ts';
+import { limitsOf } from '../shared/call-options.ts';
 import { nowMs } from '../shared/context.ts';
 import { formingReason } from '../shared/forming-reason.ts';
-import type { WaitLimits } from '../shared/wait.ts';
-import { waited } from '../shared/wait.ts';
+import { type WaitLimits, waited } from '../shared/wait.ts';
 import type { Control } from './state/context.ts';
 
-/** A running call. */
+/** An operation under way, for a caller or for the node itself. */
 export interface Operation {
   readonly control: Control;
   readonly limits: WaitLimits;
-  /** Before that, the partitions are only asked for their members. */
+  /** False while the operation only asks partitions for their members. A timeout then says that nothing was changed. */
   readonly isChanging: boolean;
 }
 
 type Limited = Pick<Operation, 'control' | 'limits'>;
 
-/** Election timeouts after which work without a caller ends, to tell why it waits and to begin again. */
+/** Election timeouts after which an operation without a caller ends, so that the node can log the obstacle and begin again. */
 const backgroundElections = 10;
 
-/** A call that the node makes by itself. */
+/** An operation that the node begins by itself. */
 export function backgroundOperation(control: Control, signal?: AbortSignal): Operation {
   const deadlineMs = nowMs(control) + backgroundElections * control.settings.electionMs;
   return { control, limits: { deadlineMs, signal }, isChanging: true };
 }
 
-/** The limits of one write within the call. */
+/** The limits of one write within the operation. */
 export function writeLimits(operation: Limited): WaitLimits {
   return within(operation, operation.control.settings.proposalTimeoutMs);
 }
 
-/** The limits of one question within the call. */
+/** The limits of one request and its response within the operation. */
 export function roundTripLimits(operation: Limited): WaitLimits {
   return within(operation, 2 * operation.control.settings.electionMs);
 }
@@ -58,7 +65,7 @@ export function transientReason(error: unknown): string {
 }
 
 /**
- * Lets a part of an election timeout pass.
+ * Waits a tenth of an election timeout before the operation's next step. Unlike `backOff`, the pause neither grows nor ends at a new map.
  *
  * @param reason what is missing, for the error when the time is over
  * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the time is over
@@ -80,7 +87,7 @@ export async function pause(
   checkRunning(control);
 }
 
-/** A node that has stopped has no timer any more, which would end a wait. */
+/** Throws if the node has stopped: without its timer, nothing would end a wait. */
 export function checkRunning(control: Control): void {
   const { nodeId } = control.settings;
   if (control.node.state === 'forming' || control.node.state === 'running') return;
@@ -119,4 +126,35 @@ export function timedOut(
         `no leader of partition ${id} told its members in time: ${why}; nothing was changed, try again`,
         { code: 'NO_LEADER', details: { partitionId: id } },
       );
+}
+
+/** Partition 0, which holds the roster and the map. */
+export function systemPartition({ replicas }: Control): Partition {
+  return partitionOf(replicas, 0);
+}
+
+export function leadsSystem(control: Control): boolean {
+  return isLeading(control.replicas, systemPartition(control));
+}
+
+/** Whether the node is this one, or a peer that takes calls. */
+export function isCallable({ settings, peers }: Control, nodeId: NodeId): boolean {
+  return nodeId === settings.nodeId || takesCalls(peers, nodeId);
+}
+
+/** Appends an entry of the library to a partition that this node leads, and waits until it is applied. @throws as a write */
+export function commitAsLeader(
+  { replicas }: Control,
+  partition: Partition,
+  { type, data }: { readonly type: string; readonly data: Uint8Array },
+): Promise<CommitResult> {
+  return waited(limitsOf(replicas, {}), (wait) =>
+    submitProposal(replicas, partition, systemProposal(type, data, new LocalOrigin(wait), false)),
+  );
+}
+
+/** The option `plan`: only the steps are wanted. @throws INVALID_ARGUMENT */
+export function checkedPlan({ plan = false }: { readonly plan?: unknown }): boolean {
+  if (typeof plan !== 'boolean') throw badArgument('plan', plan);
+  return plan;
 }

@@ -1,6 +1,4 @@
-// Gives the cluster the members that a caller wants. A node is removed in three steps: the roster marks it as leaving, so
-// that no leader gives it a role any more; the partitions let it go (`partition-steps.ts`); the roster drops it, and it
-// stops. Each step begins with what is true then, so the same call continues after any interruption.
+// Gives the cluster the members that a caller wants. A node is removed in three steps: the roster marks the node as leaving, so that no leader gives it a role any more; the partitions remove its replicas (`partition-steps.ts`); the roster drops the node, which then stops. Each step begins with what is true then, so the same call continues after any interruption.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import {
@@ -28,14 +26,13 @@ import {
   planPartitions,
 } from './members/partition-steps.ts';
 import { commitRoster, refreshRoster } from './members/roster-changes.ts';
-import type { Operation } from './operation.ts';
-import { pause, timedOut, writeLimits } from './operation.ts';
+import { type Operation, pause, systemPartition, timedOut, writeLimits } from './operation.ts';
 import type { Control } from './state/context.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;
   readonly partitionIds: readonly PartitionId[];
-  /** Only the steps are wanted. */
+  /** The caller wants the steps, and no change. */
   readonly isPlan: boolean;
 }
 
@@ -49,34 +46,30 @@ export async function setMembers(
   control: Control,
   request: SetMembersCall,
 ): Promise<SetMembersResult> {
+  const { peers, cluster } = control;
   const wanted = checkedWanted(request.wanted);
   const partitions = request.partitionIds.map((id) => partitionOf(control.replicas, id));
   const removes = wanted.removesOthers || [...wanted.named.values()].includes('removed');
-  const isForAll = partitions.length > control.cluster.map.entries.size;
+  const isForAll = partitions.length > cluster.map.entries.size;
   if (removes && !isForAll)
     throw badArgument(
       'partitions',
       "a node is removed from all of them; the role 'none' takes it out of some",
     );
   const operation: Operation = { control, limits: request, isChanging: true };
-  // A partition without a leader is found out soon, before anything is changed.
+  // The short limit reveals a partition without a leader early, before anything is changed.
   const asking: Operation = { control, limits: writeLimits(operation), isChanging: false };
-  const hasUnknown = [...wanted.named.keys()].some(
-    (nodeId) => !control.peers.replicaIds.has(nodeId),
-  );
+  const hasUnknown = [...wanted.named.keys()].some((nodeId) => !peers.replicaIds.has(nodeId));
   if (removes || hasUnknown) await refreshRoster(asking);
-  const roles = rolesAmong(
-    wanted,
-    control.cluster.roster.members.map(({ nodeId }) => nodeId),
-  );
-  const leaving = control.cluster.roster.members.filter(
-    ({ nodeId }) => roles.get(nodeId) === 'removed',
-  );
+  const { members } = cluster.roster;
+  const nodeIds = members.map(({ nodeId }) => nodeId);
+  const roles = rolesAmong(wanted, nodeIds);
+  const leaving = members.filter(({ nodeId }) => roles.get(nodeId) === 'removed');
   const removed = leaving.map(({ nodeId }) => nodeId);
-  if (removed.length > 0) checkUpgraded(control.peers, 'roster', { leaving: removed });
+  if (removed.length > 0) checkUpgraded(peers, 'roster', { leaving: removed });
   const exact: Goal = {
     partitions,
-    replicaIds: new Map(control.peers.replicaIds),
+    replicaIds: new Map(peers.replicaIds),
     roles: new Map(
       [...roles].map(([nodeId, role]) => [nodeId, role === 'removed' ? 'none' : role]),
     ),
@@ -89,7 +82,7 @@ export async function setMembers(
   try {
     await awaitJoins(operation, roles);
     const marked = await markLeaving(operation, roles, leaving);
-    const leavingVersion = marked.length === 0 ? undefined : control.cluster.roster.version;
+    const leavingVersion = marked.length === 0 ? undefined : cluster.roster.version;
     const change = isForAll ? changePlaced : changePartitions;
     const made = await change(operation, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
     await dropLeaving(operation, marked);
@@ -113,22 +106,19 @@ function keptCounts({ partitions, steps }: PartitionSteps): Map<PartitionId, num
 async function awaitJoins(operation: Operation, roles: Roles): Promise<void> {
   const { control } = operation;
   for (const [nodeId, role] of roles) {
+    const reason = `another change is under way: ${nodeId} is still joining`;
     while (role !== 'removed' && isJoining(memberNamed(control.cluster.roster, nodeId)))
-      await pause(
-        operation,
-        partitionOf(control.replicas, 0),
-        `another change is under way: ${nodeId} is still joining`,
-      );
+      await pause(operation, systemPartition(control), reason);
   }
 }
 
-/** Any other role takes back a removal that was not finished. @returns the entries of `leaving` after that */
+/** Marks the nodes as leaving. Any role but `removed` takes back a removal that was not finished. @returns the new entries of `leaving` */
 async function markLeaving(
   operation: Operation,
   roles: Roles,
   leaving: readonly RosterMember[],
 ): Promise<RosterMember[]> {
-  // By number: another call may remove a node meanwhile, and a new one may take its name.
+  // Members are compared by number: another caller may remove a node meanwhile, and a new node may take its name.
   const isLeaving = (member: RosterMember): boolean =>
     leaving.some(({ firstReplicaId }) => firstReplicaId === member.firstReplicaId);
   const isKept = ({ nodeId, phase }: RosterMember): boolean =>
@@ -148,12 +138,9 @@ async function dropLeaving(operation: Operation, marked: readonly RosterMember[]
       const member = memberNamed(roster, nodeId);
       if (member?.firstReplicaId !== firstReplicaId) return [];
       if (member.phase === 'leaving' && member.phaseVersion === phaseVersion) return nodeId;
-      // It may have replicas again.
-      throw timedOut(
-        operation,
-        partitionOf(operation.control.replicas, 0),
-        `another caller has kept ${nodeId} in the cluster`,
-      );
+      // The node may have replicas again.
+      const reason = `another caller has kept ${nodeId} in the cluster`;
+      throw timedOut(operation, systemPartition(operation.control), reason);
     });
     return withoutMembers(roster, left);
   };

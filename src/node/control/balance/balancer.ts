@@ -5,13 +5,12 @@ import type { Topic } from '../../peers/calls.ts';
 import { checkUpgraded } from '../../peers/features.ts';
 import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
-import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceMethods } from '../../shared/api/balance.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
-import type { Operation } from '../operation.ts';
+import { checkedPlan, type Operation, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { explainTopic } from './explaining.ts';
 import { handOverTopic } from './moving.ts';
@@ -29,12 +28,8 @@ export const balanceTopics: readonly Topic<unknown, unknown, Control>[] = [
 export function tickBalance(control: Control, latenessMs: number): void {
   const { balance } = control;
   balance.latenessMs += Math.max(0, latenessMs);
-  if (
-    control.node.state === 'running' &&
-    !balance.isRunning &&
-    nowElections(control) >= balance.dueAt
-  )
-    void runRound(control);
+  if (control.node.state !== 'running' || balance.isRunning) return;
+  if (nowElections(control) >= balance.dueAt) void runRound(control);
 }
 
 export function balanceMethods(control: Control): BalanceMethods {
@@ -42,8 +37,7 @@ export function balanceMethods(control: Control): BalanceMethods {
     async setPlacement(partitionId, given, options) {
       checkFields('placement', given, ['replicationFactor', 'labels']);
       const command = { kind: 'place', partitionId, placement: checkedPlacement(given) } as const;
-      const { plan: isPlan = false } = checkedOptions(options);
-      if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
+      const isPlan = checkedPlan(checkedOptions(options));
       const operation = await beginOperation(control, options);
       // Refuses an id that could not be encoded.
       nextMap(control.cluster.map, command, control.cluster.roster);
@@ -62,11 +56,9 @@ export function balanceMethods(control: Control): BalanceMethods {
     },
     async explainBalance(options) {
       const { limits } = await beginOperation(control, options);
-      const question = { topic: explainTopic, request: undefined, limits };
+      const call = { topic: explainTopic, request: undefined, limits };
       return retry(control.peers, limits, whenMisrouted, () =>
-        callLeader(control.replicas, partitionOf(control.replicas, 0), question).catch(
-          throwWithoutEffect,
-        ),
+        callLeader(control.replicas, systemPartition(control), call).catch(throwWithoutEffect),
       );
     },
   };
@@ -84,8 +76,8 @@ async function beginOperation(
   control: Control,
   options: WaitOptions | undefined,
 ): Promise<Operation> {
-  checkOpen(control.replicas);
-  const limits = limitsOf(control.replicas, checkedOptions(options));
+  checkOpen(control);
+  const limits = limitsOf(control, checkedOptions(options));
   await refreshMap(control, limits);
   checkUpgraded(control.peers, 'map', { upTo: 'earlierRelease' });
   return { control, limits, isChanging: false };

@@ -10,9 +10,8 @@ import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.
 import { shortage } from '../../../cluster/placement-repair.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/api/balance.ts';
-import { backgroundOperation, pause } from '../operation.ts';
+import { backgroundOperation, pause, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { nowElections } from './reports.ts';
@@ -79,7 +78,7 @@ async function takeFirstSample(control: Control): Promise<void> {
   const endAt = nowElections(control) + sampleElectionsMin.partition;
   await survey(control);
   while (nowElections(control) <= endAt)
-    await pause(operation, partitionOf(control.replicas, 0), 'the load is being measured');
+    await pause(operation, systemPartition(control), 'the load is being measured');
 }
 
 function stateOf(

@@ -1,5 +1,5 @@
 // Makes one move of the balancer. A replica moves as in any change of the members: the new one catches up as a learner,
-// and the old one stays until that votes. A move ends as soon as what it was planned for is no longer true.
+// and the old one stays until the new one votes. A move ends as soon as the facts for which it was planned no longer hold.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -10,8 +10,7 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import { demandOf, roleIn } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { callPeer, type Topic } from '../../peers/calls.ts';
 import { expectLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitTransfer } from '../../replica/leadership/leadership.ts';
 import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
@@ -19,19 +18,19 @@ import { partitionOf } from '../../replica/replicas.ts';
 import { waited } from '../../shared/wait.ts';
 import type { Found } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
-import { backgroundOperation, roundTripLimits } from '../operation.ts';
+import { backgroundOperation, isCallable, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** Changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
+/** A text that changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
 export function premisesOf(control: Control): string {
   const { currentTerm, confIndex } = ledPartition(control.replicas, 0).raft;
   return `${currentTerm} ${confIndex} ${control.cluster.roster.version}`;
 }
 
 /**
- * Takes at most the time of a background call.
+ * Takes at most the time of a background operation.
  *
- * @param premises those with which the move was planned
+ * @param premises the result of `premisesOf` when the move was planned
  * @throws PARTITION_BUSY, NOT_LEADER the plan is outdated
  * @throws MEMBERSHIP_TIMEOUT the new replica goes on catching up; the errors of a transfer
  */
@@ -46,11 +45,8 @@ export async function makeMove(control: Control, move: Move, premises: string): 
   check();
   if (move.kind === 'leader') {
     const request = { partitionId, to: move.leader };
-    await callPeer(control.peers, leader, {
-      topic: handOverTopic,
-      request,
-      limits: roundTripLimits(operation),
-    });
+    const limits = roundTripLimits(operation);
+    await callPeer(control.peers, leader, { topic: handOverTopic, request, limits });
     return;
   }
   const partition = partitionOf(control.replicas, partitionId);
@@ -71,10 +67,9 @@ export async function makeMove(control: Control, move: Move, premises: string): 
 
 function isStillWanted(control: Control, { partition, to }: Move): boolean {
   const { map } = control.cluster;
-  const { settings } = control;
   const entry = map.entries.get(partition.partitionId);
   if (entry === undefined || changeOf(map, entry.partitionId) !== undefined) return false;
-  if (to !== undefined && to !== settings.nodeId && !takesCalls(control.peers, to)) return false;
+  if (to !== undefined && !isCallable(control, to)) return false;
   const { factor, labels } = demandOf(map.policy, entry.placement);
   return factor === partition.factor && labels.join() === partition.labels.join();
 }
@@ -106,15 +101,9 @@ export const handOverTopic: Topic<HandOver, void, Control> = {
     const partition = ledPartition(control.replicas, partitionId);
     const committedBefore =
       partition.membership.readmissionCommitIndex ?? partition.raft.log.commitIndex;
-    // Writes would wait while it catches up.
-    if (
-      !hasCaughtUp(
-        control.replicas,
-        partition,
-        control.peers.replicaIds.get(to) ?? 0,
-        committedBefore,
-      )
-    ) {
+    // Writes would wait while the successor catches up.
+    const replicaId = control.peers.replicaIds.get(to) ?? 0;
+    if (!hasCaughtUp(control.replicas, partition, replicaId, committedBefore)) {
       const reason = `${to} must catch up first`;
       throw new KommanderError(reason, {
         code: 'TRANSFER_REFUSED',

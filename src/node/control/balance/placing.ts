@@ -1,5 +1,5 @@
 // Places replicas for a caller on any node: those of a new partition, and those that replace the replicas of a node that
-// goes. This does not need the balancer, so it also works while that is paused.
+// goes. Placing does not need the balancer, so it also works while the balancer is paused.
 
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
@@ -26,14 +26,12 @@ import {
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { takesCalls } from '../../peers/calls.ts';
 import { nodesOf } from '../../peers/members.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { PlacementOptions } from '../../shared/api/balance.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { areLabels, labelsRule } from '../../shared/options.ts';
-import type { Found } from '../members/finding.ts';
-import { findMembers } from '../members/finding.ts';
+import { type Found, findMembers } from '../members/finding.ts';
 import {
   changePartitions,
   changeWithNewPartitions,
@@ -41,7 +39,7 @@ import {
   joinedSteps,
   type PartitionSteps,
 } from '../members/partition-steps.ts';
-import type { Operation } from '../operation.ts';
+import { isCallable, type Operation, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, placedNodes } from './reports.ts';
@@ -64,7 +62,7 @@ export function checkedFactor(factor: number | undefined): number | undefined {
 
 async function findNodes(operation: Operation): Promise<Nodes> {
   const { control, limits } = operation;
-  const system = await findMembers(operation, partitionOf(control.replicas, 0));
+  const system = await findMembers(operation, systemPartition(control));
   const reports = await collectReports(control, limits, false);
   const votes = new Map([...reports].map(([nodeId, { voteCount }]) => [nodeId, voteCount]));
   return { nodes: placedNodes(control, reports, system), votes };
@@ -119,24 +117,17 @@ export async function firstReplicas(
 }
 
 /**
- * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. One that is not
- * in partition 0 yet will find it by itself. @throws as `changePartitions`
+ * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. A node that is not in partition 0 yet will find the new partition by itself. @throws as `changePartitions`
  */
 export async function addLatecomers(operation: Operation, partitionId: PartitionId): Promise<void> {
   const { control } = operation;
   const origin = control.cluster.map.entries.get(partitionId)?.origin;
-  if (
-    origin?.kind !== 'created' ||
-    !isEverywhere(control.cluster.map, partitionId) ||
-    policyOf(control).isBalancing
-  )
-    return;
+  if (origin?.kind !== 'created' || !isEverywhere(control.cluster.map, partitionId)) return;
+  if (policyOf(control).isBalancing) return;
   const partitions = [partitionOf(control.replicas, partitionId)];
-  const system = lastingMembers(await findMembers(operation, partitionOf(control.replicas, 0)));
-  const [voters, learners] = [
-    nodesOf(control.peers, origin.voters),
-    nodesOf(control.peers, origin.learners),
-  ];
+  const system = lastingMembers(await findMembers(operation, systemPartition(control)));
+  const voters = nodesOf(control.peers, origin.voters);
+  const learners = nodesOf(control.peers, origin.learners);
   const roles = new Map(
     control.cluster.roster.members
       .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
@@ -161,14 +152,14 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   const { control } = operation;
   if (goal.roles.size === 0 || policyOf(control).isBalancing === undefined) return goal;
   const { nodes, votes } = await findNodes(operation);
-  const { raft } = partitionOf(control.replicas, 0);
+  const { raft } = systemPartition(control);
   const firstVoters = nodesOf(control.peers, raft.confState.voters);
-  // Another call may take a node's vote meanwhile. What this node does not see in time, `changePlaced` corrects.
+  // Another caller may take a node's vote meanwhile. If this node does not see that in time, `changePlaced` corrects the choice.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     firstVoters.includes(nodeId) &&
     !nodesOf(control.peers, raft.confState.voters).includes(nodeId);
-  // A choice stands while its facts do, so that the steps are those of the plan.
+  // A choice is kept while its facts stay the same, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
   const rolesIn = (found: Found): Goal['roles'] => {
@@ -183,15 +174,11 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
     const before = choices.get(partitionId);
     if (before?.facts === facts) return before.roles;
-    const partition = {
-      ...demandOf(control.cluster.map.policy, placement),
-      partitionId,
-      voters,
-      learners,
-    };
+    const demand = demandOf(control.cluster.map.policy, placement);
+    const partition = { ...demand, partitionId, voters, learners };
     const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
     checkVoterRemains(partition, roles);
-    // The call need not wait for the readmissions of other nodes.
+    // The operation need not wait for the readmissions of other nodes.
     for (const nodeId of returning) if (!goal.roles.has(nodeId)) roles.delete(nodeId);
     const isNew = (nodeId: NodeId): boolean =>
       roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
@@ -220,8 +207,7 @@ function checkVoterRemains(
 }
 
 /**
- * Makes the steps to a goal for all partitions, then replaces the substitutes that another call has demoted meanwhile. That
- * call changes partition 0 first: either that shows here afterwards, or it finds their new votes itself. Every round names
+ * Makes the steps to a goal for all partitions, then replaces the substitutes that another operation has demoted meanwhile. The other operation changes partition 0 first. So either its demotions show here afterwards, or it finds the new votes of the substitutes by itself. Every round names
  * more nodes, so there is at most one per node.
  *
  * @throws as `changePartitions`
@@ -240,23 +226,19 @@ export async function changePlaced(
       .map(({ nodeId, role }) => [nodeId, role] as const);
     if (demoted.length === 0) break;
     const partitions = [...control.replicas.partitions.values()].filter(({ id }) => isPlaced(id));
-    goal = await placedGoal(operation, {
-      ...goal,
-      partitions,
-      roles: new Map([...goal.roles, ...demoted]),
-    });
+    const roles = new Map([...goal.roles, ...demoted]);
+    goal = await placedGoal(operation, { ...goal, partitions, roles });
     rounds.push(await changeWithNewPartitions(operation, goal, isPlaced));
   }
   return joinedSteps(rounds);
 }
 
-/** Nodes may fail or begin to leave during a long call. The call itself waits for those that it names to join. */
+/** Nodes may fail or begin to leave during a long operation. A joining node that the operation names counts as healthy, because the operation waits for it. */
 function asOfNow(control: Control, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
   const { nodeId, state } = node;
   const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
   const isGoing = wanted.has(nodeId) ? wanted.get(nodeId) !== 'voter' : phase === 'leaving';
   if (isGoing) return { ...node, role: 'none', state: 'leaving' };
-  if (nodeId !== control.settings.nodeId && !takesCalls(control.peers, nodeId))
-    return { ...node, state: 'unreachable' };
+  if (!isCallable(control, nodeId)) return { ...node, state: 'unreachable' };
   return state === 'joining' && wanted.has(nodeId) ? { ...node, state: 'healthy' } : node;
 }

@@ -2,9 +2,8 @@
 // that asks for nothing commits nothing, so that earlier releases can still read its data.
 
 import type { PartitionMap, Policy, Site } from '../../../cluster/partition-map.ts';
-import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { commitMap } from '../map/committing.ts';
-import type { Operation } from '../operation.ts';
+import { leadsSystem, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** The policy of the map, completed by the options of this node. `isBalancing` is undefined if nothing asks for it. */
@@ -25,12 +24,12 @@ function hasPlacement({ entries }: PartitionMap): boolean {
   return false;
 }
 
-/** Commits what the map lacks of `policyOf`. @throws as `commitMap` */
+/** Commits the parts of `policyOf` that the map lacks. @throws as `commitMap` */
 export async function commitDefaults({ control, limits }: Operation): Promise<void> {
   const { settings } = control;
   const { map } = control.cluster;
   const hasOptions = settings.balance !== undefined || settings.replicationFactor > 0;
-  if (!hasOptions && !isLeading(control.replicas, partitionOf(control.replicas, 0))) return;
+  if (!hasOptions && !leadsSystem(control)) return;
   const policy = policyOf(control);
   if (!isSamePolicy(policy, map.policy))
     await commitMap(control, { kind: 'policy', isDefault: true, ...policy }, limits);
@@ -40,7 +39,7 @@ function isSamePolicy(one: Policy, other: Policy): boolean {
   return one.replicationFactor === other.replicationFactor && one.isBalancing === other.isBalancing;
 }
 
-/** Commits zones and labels that have changed, for the time when their nodes are down. @throws as `commitMap` */
+/** Commits zones and labels that have changed, so that the balancer knows them while their nodes are down. @throws as `commitMap` */
 export async function commitSites(
   { control, limits }: Operation,
   nodes: readonly Site[],

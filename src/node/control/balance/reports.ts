@@ -24,9 +24,9 @@ import type { Control } from '../state/context.ts';
 export interface NodeReport extends Omit<Site, 'nodeId'> {
   readonly electionPriority: number;
   readonly isDiskFull: boolean;
-  /** What is left of its probation. */
+  /** For how many more election timeouts the node counts as slow. */
   readonly slowElections: number;
-  /** In how many partitions it votes, as far as it knows. */
+  /** In how many partitions the node votes, as far as it knows. */
   readonly voteCount: number;
   readonly meters: Meters;
   readonly led: readonly LeaderReport[];
@@ -140,10 +140,8 @@ export async function collectReports(
     const { slowUntil } = control.balance.watch?.nodes.get(nodeId)?.health ?? {};
     const request = { wantsLed, slowElections: electionsUntil(control, slowUntil) };
     try {
-      reports.set(
-        nodeId,
-        await callPeer(control.peers, nodeId, { topic: reportTopic, request, limits }),
-      );
+      const report = await callPeer(control.peers, nodeId, { topic: reportTopic, request, limits });
+      reports.set(nodeId, report);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (error.code === 'ABORTED') throw withoutEffect(error);
@@ -153,7 +151,7 @@ export async function collectReports(
   return reports;
 }
 
-/** The members of the cluster. The map knows where those are that have not answered. @param system the members of partition 0 */
+/** The members of the cluster. For a member that has not answered, the map has the zone and the labels. @param system the members of partition 0 */
 export function placedNodes(
   control: Control,
   reports: Reports,

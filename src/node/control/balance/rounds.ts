@@ -6,10 +6,9 @@ import { messageOf } from '../../../base/thrown.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { claimToLead, planBalance } from '../../../cluster/balance-plan.ts';
 import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
-import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import type { BalanceStep } from '../../shared/api/balance.ts';
 import { refreshMap } from '../map/committing.ts';
-import { backgroundOperation, pause } from '../operation.ts';
+import { backgroundOperation, leadsSystem, pause, systemPartition } from '../operation.ts';
 import type { Watch, WatchedPartition } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
 import { handOverTopic, makeMove, premisesOf } from './moving.ts';
@@ -36,23 +35,19 @@ export async function runRound(control: Control): Promise<void> {
   balance.isRunning = true;
   try {
     await commitDefaults(backgroundOperation(control));
-    if (!isLeading(control.replicas, partitionOf(control.replicas, 0))) balance.watch = undefined;
+    if (!leadsSystem(control)) balance.watch = undefined;
     else if (control.cluster.map.policy.isBalancing !== undefined)
       hasMoves = await tryBalance(control);
     balance.problem = undefined;
   } catch (error) {
     const reason = messageOf(error);
-    if (
-      control.node.state !== 'running' ||
-      isKommanderError(error, 'NOT_LEADER') ||
-      reason === balance.problem
-    )
-      return;
+    if (control.node.state !== 'running' || isKommanderError(error, 'NOT_LEADER')) return;
+    if (reason === balance.problem) return;
     balance.problem = reason;
     const level = isKommanderError(error) ? 'info' : 'error';
     control.observe({ level, name: 'balance-waits', fields: { reason } });
   } finally {
-    // A survey takes time for each partition. This keeps its share of the processor the same for any number.
+    // A survey takes time for each partition. The longer rest keeps its share of the processor the same for any number of partitions.
     const idleElections = 2 + control.cluster.map.entries.size / 500;
     balance.dueAt = nowElections(control) + (hasMoves ? idleElections / 8 : idleElections);
     balance.isRunning = false;
@@ -75,24 +70,17 @@ async function tryBalance(control: Control): Promise<boolean> {
     if (now < control.balance.slowUntil) await resign(control, nodes);
     return false;
   }
-  // A new leader may not have applied a pause yet.
+  // A new leader may not have applied a command that pauses the balancer.
   await refreshMap(control, backgroundOperation(control).limits);
   for (const move of moves) {
-    if (
-      !control.cluster.map.policy.isBalancing ||
-      !(await tryMove(control, move, { watch, premises }))
-    )
-      break;
-    await pause(
-      backgroundOperation(control),
-      partitionOf(control.replicas, 0),
-      'the balancer rests',
-    );
+    if (!control.cluster.map.policy.isBalancing) break;
+    if (!(await tryMove(control, move, { watch, premises }))) break;
+    await pause(backgroundOperation(control), systemPartition(control), 'the balancer rests');
   }
   return true;
 }
 
-/** A slow node gives up partition 0 last, since that ends its rounds. */
+/** A slow node gives up partition 0 last, since the node makes no more rounds afterwards. */
 async function resign(control: Control, nodes: readonly PlacedNode[]): Promise<void> {
   const from = control.settings.nodeId;
   const able = nodes.filter(
@@ -118,12 +106,9 @@ async function tryMove(
   } catch (error) {
     if (!isKommanderError(error) || control.node.state !== 'running') throw error;
     if (error.code === 'PARTITION_BUSY' || error.code === 'NOT_LEADER') return false;
+    const fields = { ...step, problem: reasonOf(error) };
     if (watched.failure === undefined)
-      control.observe({
-        level: 'info',
-        name: 'balance-step-waits',
-        fields: { ...step, problem: reasonOf(error) },
-      });
+      control.observe({ level: 'info', name: 'balance-step-waits', fields });
     noteFailure(watched, error, nowElections(control));
     return false;
   }
@@ -144,7 +129,7 @@ function noteFailure(watched: WatchedPartition, error: KommanderError, now: numb
   watched.failure = { count, retryAt: now + elections, reason: reasonOf(error) };
 }
 
-/** Without the advice to call again, which the balancer does by itself. */
+/** The message without the advice to call again: the balancer tries again by itself. */
 function reasonOf(error: KommanderError): string {
   const { message } = error;
   return isKommanderError(error, 'MEMBERSHIP_TIMEOUT') ? error.details.reason : message;

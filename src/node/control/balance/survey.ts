@@ -59,12 +59,8 @@ export async function survey(control: Control): Promise<Survey> {
   for (const id of watch.partitions.keys())
     if (!control.cluster.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
-  const placed = placedNodes(
-    control,
-    reports,
-    membersOf(control.replicas, ledPartition(control.replicas, 0)),
-  );
-  const nodes = placed.map((node) => judged(watch, node, askedAt));
+  const system = membersOf(control.replicas, ledPartition(control.replicas, 0));
+  const nodes = placedNodes(control, reports, system).map((node) => judged(watch, node, askedAt));
   return { watch, ledIds, nodes, partitions: ledPartitions(control, { watch, ledIds, nodes }) };
 }
 
@@ -153,11 +149,8 @@ function sample(watched: WatchedPartition, now: number): void {
     if (elections < sampleElectionsMin.partition) return;
     const rate = (sum: 'writes' | 'bytes'): number =>
       Math.max(0, report[sum] - sampled[sum]) / elections;
-    watched.rates = averaged(
-      watched.rates,
-      { writes: rate('writes'), bytes: rate('bytes') },
-      elections,
-    );
+    const rates = { writes: rate('writes'), bytes: rate('bytes') };
+    watched.rates = averaged(watched.rates, rates, elections);
   }
   watched.sampled = report;
   watched.sampledAt = now;

@@ -1,5 +1,4 @@
-// Commits commands of the partition map in partition 0, and gets its newest version, from any node. Releases whose map
-// cannot change would stop at such an entry, so the first one is refused until every member is known to understand it.
+// Commits commands of the partition map in partition 0, and fetches the newest map, from any node. Releases whose map cannot change would stop at such an entry, so the first command is refused until every member is known to understand it.
 
 import { encode, nothing, record, whole } from '../../../base/codec.ts';
 import {
@@ -10,34 +9,29 @@ import {
 } from '../../../base/errors.ts';
 import type { MapCommand } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
-import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import { changeAt } from '../../../cluster/partition-map.ts';
+import { changeAt, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
 import { checkUpgraded, earlierMember } from '../../peers/features.ts';
 import { poll, retry, whenMisrouted } from '../../peers/retry.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { isFollowing } from '../../replica/lag/lagging.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
-import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
+import type { ReadResult } from '../../shared/api/node.ts';
 import { limitsOf } from '../../shared/call-options.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { formingReason } from '../../shared/forming-reason.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
-import { roundTripLimits, writeLimits } from '../operation.ts';
+import { commitAsLeader, roundTripLimits, systemPartition, writeLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { adoptMap } from './adoption.ts';
 
-/** Of the map right after a command. */
+/** What the map says right after a command. */
 export type Committed = Pick<PartitionMap, 'version' | 'nextPartitionId'>;
 
 /**
- * Resolves when the command is committed; this node's map may not have it yet.
+ * Resolves when the command is committed; this node's map may not show the command yet.
  *
  * @throws UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY, NO_LEADER nothing was changed
  * @throws the errors of a write whose outcome is unknown
@@ -49,7 +43,7 @@ export function commitMap(
 ): Promise<Committed> {
   return retry(control.peers, limits, whenMisrouted, () => {
     const call = { topic: commitTopic, request, limits: writeLimits({ control, limits }) };
-    return callLeader(control.replicas, partitionOf(control.replicas, 0), call);
+    return callLeader(control.replicas, systemPartition(control), call);
   });
 }
 
@@ -61,14 +55,8 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   async answer(control, command) {
     const system = ledPartition(control.replicas, 0);
     checkUpgraded(control.peers, 'map');
-    const { result } = await waited<CommitResult>(limitsOf(control.replicas, {}), (wait) => {
-      const data = encode(mapCommandCodec, command);
-      submitProposal(
-        control.replicas,
-        system,
-        systemProposal(systemTypes.map, data, new LocalOrigin(wait), false),
-      );
-    });
+    const data = encode(mapCommandCodec, command);
+    const { result } = await commitAsLeader(control, system, { type: systemTypes.map, data });
     if (isKommanderError(result)) throw result;
     return result as PartitionMap;
   },
@@ -76,9 +64,10 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
 
 /** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
 export async function refreshMap(control: Control, limits: WaitLimits): Promise<void> {
-  await retry(control.peers, limits, whenMisrouted, async () => {
-    if (earlierMember(control.peers, 'map') !== undefined) return;
-    const system = partitionOf(control.replicas, 0);
+  const { peers } = control;
+  await retry(peers, limits, whenMisrouted, async () => {
+    if (earlierMember(peers, 'map') !== undefined) return;
+    const system = systemPartition(control);
     const call = { request: undefined, limits: roundTripLimits({ control, limits }) };
     try {
       const version = await callLeader(control.replicas, system, {
@@ -87,7 +76,7 @@ export async function refreshMap(control: Control, limits: WaitLimits): Promise<
       });
       if (control.cluster.map.version >= version) return;
       const peer = system.leadership.found ?? control.settings.nodeId;
-      adoptMap(control, await callPeer(control.peers, peer, { ...call, topic: mapTopic }));
+      adoptMap(control, await callPeer(peers, peer, { ...call, topic: mapTopic }));
       if (control.cluster.map.version < version) throw noMap(control, `"${peer}" is behind`);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
@@ -113,7 +102,7 @@ export const mapVersionTopic: Topic<void, number, Control> = {
   response: whole,
   async answer(control) {
     const system = ledPartition(control.replicas, 0);
-    await waited<ReadResult>(limitsOf(control.replicas, {}), (wait) =>
+    await waited<ReadResult>(limitsOf(control, {}), (wait) =>
       submitRead(control.replicas, system, wait),
     );
     return control.cluster.map.version;
@@ -139,7 +128,7 @@ export async function fetchMap(control: Control): Promise<void> {
   const peer = ahead[control.random.below(ahead.length)]?.nodeId ?? '';
   mapWork.isFetching = true;
   try {
-    const limits = roundTripLimits({ control, limits: limitsOf(control.replicas, {}) });
+    const limits = roundTripLimits({ control, limits: limitsOf(control, {}) });
     const map = await callPeer(control.peers, peer, {
       topic: mapTopic,
       request: undefined,
@@ -154,7 +143,7 @@ export async function fetchMap(control: Control): Promise<void> {
   }
 }
 
-/** Waits until this node's map has `version`, and a change that began with it has ended. */
+/** Waits until this node's map has `version`, and the split or merge that began with that version has ended. */
 export async function awaitFinished(
   control: Control,
   limits: WaitLimits,
@@ -180,11 +169,8 @@ export async function awaitFinished(
   }
 }
 
-/** Fetches a newer map. A replica of partition 0 that follows a leader gets the same from its log, in far fewer bytes. */
+/** Fetches a newer map. A replica of partition 0 that follows a leader gets the map from its log, in far fewer bytes. */
 export function followMap(control: Control): void {
-  if (
-    control.node.state === 'running' &&
-    !isFollowing(control.replicas, partitionOf(control.replicas, 0))
-  )
+  if (control.node.state === 'running' && !isFollowing(control.replicas, systemPartition(control)))
     void fetchMap(control);
 }

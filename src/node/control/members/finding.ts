@@ -1,5 +1,4 @@
-// Finds and asks the leader of a partition for a call that changes members. Any node of the cluster can do this, with or
-// without a replica. Everything ends at the call's deadline, and attempts are separated by pauses.
+// Asks the leader of a partition for its members. Any node of the cluster can do this, with or without a replica. The request travels as a proposal, not as a peer call, because nodes of the first release take no peer calls.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -20,10 +19,10 @@ import type { Partition } from '../../replica/state/partition.ts';
 import { systemProposal } from '../../replica/state/proposals.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
-import type { Operation } from '../operation.ts';
 import {
   checkRunning,
   isOver,
+  type Operation,
   pause,
   roundTripLimits,
   timedOut,
@@ -39,9 +38,9 @@ export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnsw
 export const moreSteps = 'not all steps are made';
 
 /**
- * Asks the leader for the members, and first for the leader where this node does not know it.
+ * Searches for the leader until the operation's deadline, and returns the members that the leader names.
  *
- * @param options `missing` is what the change waits for: the reason when there is no time left for this question
+ * @param options `missing` is what the change waits for; the error names it if no time is left for a single request
  */
 export async function findMembers(
   operation: Operation,
@@ -99,31 +98,23 @@ interface NoAnswer {
   readonly leader?: NodeId | undefined;
 }
 
-/** @throws MEMBERSHIP_REFUSED the node does not know the question */
+/** @throws MEMBERSHIP_REFUSED the node runs a release that does not know this request */
 export async function askLeader(
   operation: Operation,
   partition: Partition,
   asked: NodeId,
-  question: MembersRequest,
+  request: MembersRequest,
 ): Promise<Found | NoAnswer> {
-  const { control } = operation;
+  const { replicas, settings } = operation.control;
   const limits = roundTripLimits(operation);
   let response: ProposeResponseItem;
   try {
-    if (asked === control.settings.nodeId)
-      return foundAt(
-        asked,
-        partition,
-        await answerAsLeader(control.replicas, partition, question, limits),
-      );
+    if (asked === settings.nodeId)
+      return foundAt(asked, partition, await answerAsLeader(replicas, partition, request, limits));
     response = await waited<ProposeResponseItem>(limits, (wait) => {
-      const data = encodeMembersRequest(question);
-      sendProposal(
-        control.replicas,
-        partition,
-        systemProposal(systemTypes.members, data, { kind: 'response', wait }),
-        asked,
-      );
+      const data = encodeMembersRequest(request);
+      const proposal = systemProposal(systemTypes.members, data, { kind: 'response', wait });
+      sendProposal(replicas, partition, proposal, asked);
     });
   } catch (error) {
     return { reason: transientReason(error) };

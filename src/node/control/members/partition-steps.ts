@@ -1,6 +1,5 @@
 // Gives partitions the members that are wanted. `cluster/member-plan.ts` decides the steps; here they are made, each as one
-// membership change. Before every step, the leader is asked what is true now. So a call continues after another one that
-// was interrupted, and a change that somebody else has begun is waited for.
+// membership change. Before every step, the leader is asked what is true now. So an operation continues the work of an interrupted one, and waits for a change that somebody else has begun.
 
 import {
   type MemberRole,
@@ -26,10 +25,16 @@ import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import type { SetMembersResult } from '../../shared/api/node.ts';
 import { waited } from '../../shared/wait.ts';
 import { refreshMap } from '../map/committing.ts';
-import type { Operation } from '../operation.ts';
-import { isOver, pause, timedOut, transientReason, writeLimits } from '../operation.ts';
-import type { Found } from './finding.ts';
-import { askLeader, findMembers, moreSteps } from './finding.ts';
+import {
+  isOver,
+  type Operation,
+  pause,
+  systemPartition,
+  timedOut,
+  transientReason,
+  writeLimits,
+} from '../operation.ts';
+import { askLeader, type Found, findMembers, moreSteps } from './finding.ts';
 
 /**
  * Partitions that are changed at the same time. More would only share the same disks and network, and leave more of
@@ -41,17 +46,17 @@ export interface Goal {
   readonly partitions: readonly Partition[];
   /** Nodes that are not named keep their roles. */
   readonly roles: ReadonlyMap<NodeId, MemberRole>;
-  /** Replaces `roles` for a partition with these members. It is asked before every step; what it throws ends the call. */
+  /** Replaces `roles` for a partition with these members. The function is called before every step, and an error of it ends the operation. */
   readonly rolesIn?: (found: Found) => ReadonlyMap<NodeId, MemberRole>;
-  /** Preferred when a leader loses its vote. */
+  /** The nodes that should take over when a leader loses its vote. */
   readonly successors?: readonly NodeId[];
-  /** The balancer follows the roles in partition 0, and would undo what is done before those have changed. */
+  /** The balancer follows the roles in partition 0, and would undo steps that are made before partition 0 has changed. */
   readonly isSystemFirst?: boolean;
   /** The number of voters that a partition would have kept, had no other change come between. */
   readonly keptCounts?: ReadonlyMap<PartitionId, number>;
-  /** The goal is that of a merge for its source. */
+  /** The goal gives the source of a merge the members of its target. */
   readonly isAlignment?: boolean;
-  /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
+  /** The nodes that the names mean. A node that joins under the name of a removed node does not lose its replicas. */
   readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
   /**
    * Set when nodes are about to stop for good: the version of the roster that says so. A partition is then done only when
@@ -91,9 +96,9 @@ export async function changePartitions(operation: Operation, goal: Goal): Promis
 }
 
 /**
- * As `changePartitions`, and then for the partitions that were made in the meantime, with the former members.
+ * As `changePartitions`, and then again for the partitions that were made in the meantime, because they began with the former members.
  *
- * @param isMeant which of those to change
+ * @param isMeant which of the new partitions to change
  */
 export async function changeWithNewPartitions(
   operation: Operation,
@@ -107,7 +112,7 @@ export async function changeWithNewPartitions(
     rounds.push(await changePartitions(operation, { ...goal, partitions }));
     for (const { id } of partitions) done.add(id);
     await refreshMap(control, operation.limits).catch((error: unknown) => {
-      throw timedOut(operation, partitionOf(control.replicas, 0), transientReason(error));
+      throw timedOut(operation, systemPartition(control), transientReason(error));
     });
     const rest = partitionIdsOf(control.cluster.map).filter((id) => !done.has(id) && isMeant(id));
     partitions = rest.map((id) => partitionOf(control.replicas, id));
@@ -212,8 +217,7 @@ function obstacle(
 }
 
 /**
- * A merge replaces voters of its source, which the caller may not have seen: what was meant as a move would only take a vote.
- * A removal does not wait, because the merge may need its end.
+ * A merge replaces voters of its source, which the caller may not have seen: a step that was meant as a move would only take a vote away. The removal of a node does not wait, because the merge may need the removal to end.
  */
 function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): string | undefined {
   if (run.isAlignment || run.leavingVersion !== undefined) return undefined;
@@ -247,11 +251,7 @@ function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boole
 async function tryHandOver(
   run: Run,
   partition: Partition,
-  {
-    found,
-    step,
-    handedOver,
-  }: { readonly found: Found; readonly step: MemberStep; readonly handedOver: Set<NodeId> },
+  { found, step, handedOver }: { found: Found; step: MemberStep; handedOver: Set<NodeId> },
 ): Promise<string | undefined> {
   const { leader, voters } = found;
   if (step.voters.includes(leader) || handedOver.has(leader)) return undefined;
@@ -268,9 +268,9 @@ async function tryHandOver(
 }
 
 /**
- * Makes one membership change. What became of it after a problem shows in the members that the leader has next.
+ * Makes one membership change. After a problem, the members that the leader names next show whether the change took effect.
  *
- * @returns the problem, when it may pass
+ * @returns the problem, if another attempt may not meet it
  */
 async function tryChange(
   run: Run,
@@ -310,7 +310,7 @@ async function tryChange(
   }
 }
 
-/** Does `work` for all partitions, a few at a time. @throws the first error, when none is at work any more */
+/** Does `work` for all partitions, a few at a time. @throws the first error, once all work has ended */
 async function eachOf(
   run: Run,
   partitions: readonly Partition[],

@@ -24,10 +24,11 @@ import type { Control } from '../state/context.ts';
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE, READMISSION_REFUSED
  */
 export function readmissionOf(control: Control, nodeId: NodeId): Readmission | undefined {
+  const { peers } = control;
   const member = memberOf(control, nodeId);
   if (nodeId === control.settings.nodeId)
     throw refused(nodeId, 'a node cannot readmit itself; send the request to another node');
-  const directory = otherDirectoryOf(control.peers, nodeId);
+  const directory = otherDirectoryOf(peers, nodeId);
   if (directory === undefined) {
     if (member.replicaId !== member.firstReplicaId) return undefined;
     throw refused(
@@ -41,11 +42,9 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
       'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
-  const refusal = isConnected(control.peers, nodeId)
-    ? releaseRefusal(control.peers, nodeId)
-    : undefined;
+  const refusal = isConnected(peers, nodeId) ? releaseRefusal(peers, nodeId) : undefined;
   if (refusal !== undefined) throw refused(nodeId, refusal);
-  // The readmission is committed, but the node does not know it yet.
+  // The readmission is committed, but the readmitted node has not heard of it yet.
   if (member.nonce === directory.nonce) return undefined;
   return { nodeId, replicaId: nextReplicaId(member.replicaId), nonce: directory.nonce };
 }

@@ -10,8 +10,7 @@ import type { CommitResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
-import type { Operation } from '../operation.ts';
-import { pause, roundTripLimits, transientReason } from '../operation.ts';
+import { type Operation, pause, roundTripLimits, transientReason } from '../operation.ts';
 import { findMembers } from './finding.ts';
 
 /**

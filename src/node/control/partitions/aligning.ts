@@ -1,20 +1,18 @@
-// Decides which members the source of a merge gets, so that the replicas of the target have its state. Other changes of the
+// Decides which members the source of a merge gets, so that the replicas of the target have the source's state. Other changes of the
 // members may be under way in both partitions. So the source loses a voter only for a new one, and keeps its learners.
 
 import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';
 import { isJoining, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { takesCalls } from '../../peers/calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
-import type { Found } from '../members/finding.ts';
-import { findMembers } from '../members/finding.ts';
+import { type Found, findMembers } from '../members/finding.ts';
 import type { Goal } from '../members/partition-steps.ts';
-import type { Operation } from '../operation.ts';
+import { isCallable, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 export interface Alignment extends Goal {
-  /** Why a merge that can still be refused or cancelled should be. */
+  /** A reason to refuse or cancel the merge, if that is still possible. */
   readonly obstacle: string | undefined;
 }
 
@@ -51,7 +49,7 @@ function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, 
     (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(control.cluster.roster, nodeId)),
   );
   const isOfUse = (nodeId: NodeId): boolean =>
-    isConnected(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
+    isCallable(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
   const replaced = others
     .toSorted((one, other) => Number(isOfUse(other)) - Number(isOfUse(one)))
     .slice(Math.max(0, others.length - newCount));
@@ -64,7 +62,7 @@ function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, 
 
 function obstacleOf(control: Control, { source, target }: Sides): string | undefined {
   const { voters } = lastingMembers(target);
-  // The keys of the source would be one voter short, too.
+  // After the merge, the keys of the source would lack that voter too.
   const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
   if (readmitted !== undefined)
     return `${readmitted} is being readmitted in partition ${target.partitionId}`;
@@ -72,15 +70,11 @@ function obstacleOf(control: Control, { source, target }: Sides): string | undef
   const leaving = needed.find((nodeId) => isLeaving(control, nodeId));
   if (leaving !== undefined)
     return `${leaving} is being removed, and still votes in partition ${target.partitionId}`;
-  const missing = needed.filter((nodeId) => !isConnected(control, nodeId));
+  const missing = needed.filter((nodeId) => !isCallable(control, nodeId));
   if (missing.length === 0) return undefined;
   return `it must move to ${missing.join(', ')}, which cannot be reached`;
 }
 
 function isLeaving(control: Control, nodeId: NodeId): boolean {
   return memberNamed(control.cluster.roster, nodeId)?.phase === 'leaving';
-}
-
-function isConnected(control: Control, nodeId: NodeId): boolean {
-  return nodeId === control.settings.nodeId || takesCalls(control.peers, nodeId);
 }

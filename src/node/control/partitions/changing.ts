@@ -1,5 +1,4 @@
-// Creates, removes, splits and merges partitions for a caller on any node. The caller only begins a change and waits for
-// it: once partition 0 has committed it, the cluster finishes it (`driving.ts`).
+// Creates, removes, splits and merges partitions for a caller on any node. The caller only begins a change and waits: once partition 0 has committed the command, the cluster finishes the change by itself (`driving.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
@@ -28,14 +27,19 @@ import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placi
 import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import { findMembers } from '../members/finding.ts';
 import { planPartitions } from '../members/partition-steps.ts';
-import type { Operation } from '../operation.ts';
-import { backgroundOperation, roundTripLimits, writeLimits } from '../operation.ts';
+import {
+  backgroundOperation,
+  checkedPlan,
+  type Operation,
+  roundTripLimits,
+  writeLimits,
+} from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { askReplica } from './range-calls.ts';
 import { checkSameMachine } from './same-machine.ts';
 
-/** Milliseconds for a change by default: a merge may have to move many gigabytes first. */
+/** The default time for a change: a merge may have to move many gigabytes first. */
 const changeMsMax = 600_000;
 
 type Command = Extract<MapCommand, { readonly kind: PartitionChange['kind'] }>;
@@ -90,10 +94,10 @@ async function change(
   options: PartitionChangeOptions | undefined,
   commandOf: (operation: Operation) => Command | Promise<Command>,
 ): Promise<PartitionChange> {
-  const { plan: isPlan = false, ...given } = checkedOptions(options);
-  if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
-  const limits = limitsOf(control.replicas, given, changeMsMax);
-  // A partition without a leader is found out soon, before anything is changed.
+  const given = checkedOptions(options);
+  const isPlan = checkedPlan(given);
+  const limits = limitsOf(control, given, changeMsMax);
+  // The short limit reveals a partition without a leader early, before anything is changed.
   const asking: Operation = {
     control,
     limits: writeLimits({ control, limits }),
@@ -102,10 +106,8 @@ async function change(
   await refreshMap(control, asking.limits);
   checkUpgraded(control.peers, 'map', { upTo: 'earlierRelease' });
   const command = await commandOf(asking);
-  const planned = plannedChange(
-    nextMap(control.cluster.map, command, control.cluster.roster),
-    command,
-  );
+  const { map, roster } = control.cluster;
+  const planned = plannedChange(nextMap(map, command, roster), command);
   if (command.kind === 'merge') checkSameMachine(control, command);
   if (command.kind === 'split')
     checkSameMachine(control, { sourceId: command.partitionId, targetId: planned.partitionId });
@@ -117,15 +119,12 @@ async function change(
   await awaitFinished(control, limits, { partitionId, version: committed.version });
   if (command.kind === 'create') {
     // The partition exists, so its caller must get the id in any case.
-    await addLatecomers(backgroundOperation(control, limits.signal), partitionId).catch(
-      (error: unknown) => {
-        control.observe({
-          level: 'warn',
-          name: 'replicas-not-added',
-          fields: { partitionId, error },
-        });
-      },
-    );
+    try {
+      await addLatecomers(backgroundOperation(control, limits.signal), partitionId);
+    } catch (error) {
+      const fields = { partitionId, error };
+      control.observe({ level: 'warn', name: 'replicas-not-added', fields });
+    }
   }
   if (command.kind === 'merge' && control.cluster.map.entries.has(command.sourceId))
     throw partitionBusy(
@@ -193,11 +192,9 @@ async function ableVoters(
     operation,
     partitionOf(control.replicas, partitionId),
   );
-  const question = { request: partitionId, limits: roundTripLimits(operation) };
+  const call = { request: partitionId, limits: roundTripLimits(operation) };
   const members = [...voters, ...learners];
-  const replicas = await Promise.all(
-    members.map((nodeId) => askReplica(control, nodeId, question)),
-  );
+  const replicas = await Promise.all(members.map((nodeId) => askReplica(control, nodeId, call)));
   for (const [at, replica] of replicas.entries()) {
     if (replica === undefined || replica.missingMethods === '') continue;
     const reason = `splits and merges need a state machine with ${replica.missingMethods}, which "${members[at]}" lacks`;

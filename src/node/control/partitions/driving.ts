@@ -10,12 +10,11 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { reasonOf } from '../../../typed/commands/thrown.ts';
 import { backOff, poll } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
-import { isLeading, partitionOf } from '../../replica/replicas.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { commitMap } from '../map/committing.ts';
 import { askLeader, findMembers } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
-import type { Operation } from '../operation.ts';
-import { backgroundOperation, roundTripLimits } from '../operation.ts';
+import { backgroundOperation, leadsSystem, type Operation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
@@ -29,24 +28,19 @@ export function driveChanges(control: Control): void {
 }
 
 function isDriver(control: Control): boolean {
-  return (
-    control.node.state === 'running' &&
-    isLeading(control.replicas, partitionOf(control.replicas, 0))
-  );
+  return control.node.state === 'running' && leadsSystem(control);
 }
 
 /** Failed attempts after which a change counts as stuck, and the reason is logged. */
 const silentAttemptsMax = 8;
 
-/** Never rejects. It ends with the change, or with this node's leadership. */
+/** Never rejects. Returns when the change has ended, or this node no longer leads partition 0. */
 async function drive(control: Control, version: number): Promise<void> {
   control.partitionWork.driven.set(version, undefined);
   let failures = 0;
-  for (
-    let change = changeAt(control.cluster.map, version);
-    change !== undefined && isDriver(control);
-    change = changeAt(control.cluster.map, version)
-  ) {
+  while (isDriver(control)) {
+    const change = changeAt(control.cluster.map, version);
+    if (change === undefined) break;
     const { kind, sourceId, targetId, phase } = change;
     const fields = { kind, sourceId, targetId };
     try {
@@ -94,15 +88,14 @@ async function sealAndMerge(
 ): Promise<void> {
   const { version, sourceId, targetId } = change;
   try {
-    // Before the seal, because writes wait from then on.
+    // The voters are found before the seal, because writes wait from the seal on.
     const voters = await votersOf(operation, targetId);
     await makeStep(operation, { ...change, kind: 'seal' });
     const holders = await awaitStored(operation, voters, { partitionId: sourceId, version });
     if (isStuck) await handOverTo(operation, targetId, holders);
     await makeStep(operation, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
-    // Replicas lack the source's state: the members may have been changed since they were aligned. If a holder
-    // was lost after the merge was appended, nobody refuses: the entry just finds no quorum.
+    // Replicas lack the source's state: the members may have been changed since they were aligned. If a replica with that state was lost after the merge was appended, no error says so: the entry just finds no quorum.
     if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
       await changePartitions(
         { ...operation, limits: roundTripLimits(operation) },
@@ -133,23 +126,18 @@ async function tryAlign(operation: Operation, change: RangeChange): Promise<bool
 }
 
 function makeStep(operation: Operation, request: RangeStep): Promise<void> {
-  const partition = partitionOf(operation.control.replicas, stepPartitionId(request));
-  return callLeader(operation.control.replicas, partition, {
-    topic: stepTopic,
-    request,
-    limits: roundTripLimits(operation),
-  });
+  const { replicas } = operation.control;
+  const call = { topic: stepTopic, request, limits: roundTripLimits(operation) };
+  return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);
 }
 
-/** @throws PARTITION_BUSY they are being changed */
+/** @throws PARTITION_BUSY the members are being changed */
 async function votersOf(
   operation: Operation,
   partitionId: PartitionId,
 ): Promise<readonly NodeId[]> {
-  const { voters, isJoint } = await findMembers(
-    operation,
-    partitionOf(operation.control.replicas, partitionId),
-  );
+  const partition = partitionOf(operation.control.replicas, partitionId);
+  const { voters, isJoint } = await findMembers(operation, partition);
   if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
   return voters;
 }
@@ -158,7 +146,7 @@ async function votersOf(
  * Waits until a majority of `voters` have stored the state that a partition has at this version of its range.
  *
  * @returns those voters
- * @throws PARTITION_BUSY they have not for a while
+ * @throws PARTITION_BUSY no majority has stored the state within the time of a round trip
  */
 async function awaitStored(
   operation: Operation,

@@ -6,20 +6,17 @@ import { partitionBusy } from '../../../cluster/map-commands.ts';
 import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { callPeer } from '../../peers/calls.ts';
+import { callPeer, type Topic } from '../../peers/calls.ts';
 import { poll } from '../../peers/retry.ts';
 import { ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { securedVersion } from '../../replica/ranges/fence.ts';
 import { missingMethods } from '../../replica/ranges/range-machine.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
-import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
-import type { CommitResult } from '../../shared/api/node.ts';
-import { checkOpen, limitsOf } from '../../shared/call-options.ts';
+import { checkOpen } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import { commitAsLeader } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** The partition in whose log the step stands. */
@@ -27,7 +24,7 @@ export function stepPartitionId(step: RangeStep): PartitionId {
   return step.kind === 'merge' ? step.targetId : step.sourceId;
 }
 
-/** The leader answers when the step is committed and it has begun to apply it, now or earlier. */
+/** The leader answers once it has begun to apply the committed step. A repeated step has no effect. */
 export const stepTopic: Topic<RangeStep, void, Control> = {
   name: 'range-step',
   isUpkeep: true,
@@ -40,19 +37,13 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
     if (step.kind === 'merge') await awaitSource(control, step);
-    // A step waits for a snapshot that is being written. Here, writes do not wait with it.
+    // A step must wait for a snapshot that is being written. Waiting before the step is appended keeps writes from queueing behind it.
     await control.replicas.partitions.get(step.targetId)?.snapshots.taking;
     await partition.snapshots.taking;
-    checkOpen(control.replicas);
+    checkOpen(control);
     if (partition.stopped !== undefined) throw partition.stopped;
-    await waited<CommitResult>(limitsOf(control.replicas, {}), (wait) => {
-      const data = encode(rangeStepCodec, step);
-      submitProposal(
-        control.replicas,
-        partition,
-        systemProposal(systemTypes.range, data, new LocalOrigin(wait), false),
-      );
-    });
+    const data = encode(rangeStepCodec, step);
+    await commitAsLeader(control, partition, { type: systemTypes.range, data });
   },
 };
 
@@ -88,10 +79,10 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
 export async function askReplica(
   control: Control,
   nodeId: NodeId,
-  question: { readonly request: PartitionId; readonly limits: WaitLimits },
+  call: { readonly request: PartitionId; readonly limits: WaitLimits },
 ): Promise<ReplicaFacts | undefined> {
   try {
-    return await callPeer(control.peers, nodeId, { ...question, topic: replicaTopic });
+    return await callPeer(control.peers, nodeId, { ...call, topic: replicaTopic });
   } catch (error) {
     if (isKommanderError(error)) return undefined;
     throw error;

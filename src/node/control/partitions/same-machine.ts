@@ -1,5 +1,4 @@
-// Keeps a split or merge from giving the state of one typed machine to another. The default snapshots fit any of them,
-// so nothing else would notice.
+// Keeps a split or merge from giving the state of one typed machine to another. The default snapshots fit every typed machine, so nothing else would notice the mistake.
 
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +6,7 @@ import { instanceOf } from '../../../typed/machine.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { Control } from '../state/context.ts';
 
-/** Judges by this node's option `stateMachine`, which is asked on trial for a target that is still to be made. @throws PARTITION_REFUSED */
+/** Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is called on trial. @throws PARTITION_REFUSED */
 export function checkSameMachine(
   control: Control,
   { sourceId, targetId }: Readonly<Record<'sourceId' | 'targetId', PartitionId>>,

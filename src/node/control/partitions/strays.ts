@@ -15,15 +15,13 @@ import type { MissedRemoval } from '../../replica/state/membership.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { guard } from '../../replica/turns.ts';
 import { refreshMap } from '../map/committing.ts';
-import type { Found } from '../members/finding.ts';
-import { findMembers } from '../members/finding.ts';
-import type { Operation } from '../operation.ts';
-import { backgroundOperation, pause, roundTripLimits } from '../operation.ts';
+import { type Found, findMembers } from '../members/finding.ts';
+import { backgroundOperation, type Operation, pause, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** Replicas whose leaders are asked at a time. */
 const doubtedMax = 16;
-/** Election timeouts before that. A replica without a leader usually gets one by itself. */
+/** Election timeouts for which a replica must look stray before its leader is asked. A replica without a leader usually gets one by itself. */
 const strayRoundsMin = 2;
 
 /** Asks the leaders of the replicas that have looked stray for longest. Called once per election timeout. */
@@ -55,7 +53,7 @@ function isStray(control: Control, partition: Partition): boolean {
 }
 
 function mayEmpty({ cluster: { map } }: Control, { id, machine }: Partition): boolean {
-  // Without snapshots, nothing could bring it back.
+  // Without snapshots, nothing could bring an emptied replica back.
   if (id === 0 || machine?.snapshot === undefined) return false;
   // Earlier releases could not bring an emptied replica back. A restored cluster may balance at version 0.
   return map.version > 0 || map.policy.isBalancing === true;
@@ -63,41 +61,36 @@ function mayEmpty({ cluster: { map } }: Control, { id, machine }: Partition): bo
 
 /** Never rejects: without an answer, the replica stays and is examined again. */
 async function examine(control: Control, partition: Partition): Promise<void> {
+  const { replicas } = control;
   const { log } = partition.raft;
   const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
   control.partitionWork.doubted.add(partition);
   try {
-    const operation = {
-      control,
-      limits: roundTripLimits(backgroundOperation(control)),
-      isChanging: false,
-    };
+    const limits = roundTripLimits(backgroundOperation(control));
+    const operation = { control, limits, isChanging: false };
     const found = await findRemoval(operation, partition);
     if (found === undefined) return;
     // An unfinished split or merge may count on this replica's state.
     await refreshMap(control, operation.limits);
-    if (
-      isRetired(control.cluster.map, partition.id) ||
-      changeOf(control.cluster.map, partition.id) !== undefined
-    )
-      return;
-    if (isNeededBySplit(control.replicas, partition) || control.node.state !== 'running') return;
-    // If its log has grown, it was added again.
+    const { map } = control.cluster;
+    if (isRetired(map, partition.id) || changeOf(map, partition.id) !== undefined) return;
+    if (isNeededBySplit(replicas, partition) || control.node.state !== 'running') return;
+    // A replica whose log has grown was added again.
     if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
     if (!mayEmpty(control, partition)) noteMissedRemoval(control, partition, found, end);
     else if (isAtRest(partition))
-      guard(control.replicas, partition, () => emptyReplica(control.replicas, partition));
+      guard(replicas, partition, () => emptyReplica(replicas, partition));
   } catch (error) {
-    if (!isKommanderError(error)) stopPartition(control.replicas, partition, error);
+    if (!isKommanderError(error)) stopPartition(replicas, partition, error);
   } finally {
     control.partitionWork.strayRounds.delete(partition);
     control.partitionWork.doubted.delete(partition);
   }
 }
 
-/** The members, if this node is not among them, and a quorum of them has stored that. */
+/** The members, if this node is not among them and a quorum of them has stored its removal. */
 async function findRemoval(operation: Operation, partition: Partition): Promise<Found | undefined> {
-  // Settling takes an entry, so the first question does without.
+  // Settling the members costs an entry, so the first request does not ask for it.
   for (let settles = false; ; settles = true) {
     const found = await findMembers(operation, partition, { settles });
     const { voters, learners, isJoint, isSettled } = found;
@@ -109,8 +102,7 @@ async function findRemoval(operation: Operation, partition: Partition): Promise<
 }
 
 /**
- * For a replica that keeps its data. Its core keeps the former members too: if it is added again, it applies the changes that it
- * has missed to those.
+ * Marks a replica as removed, but keeps its data. Its core keeps the former members too: if the replica is added again, it applies the changes that it has missed to these members.
  */
 function noteMissedRemoval(
   control: Control,

@@ -38,16 +38,16 @@ export interface WatchedPartition {
   rates: Rates | undefined;
   heat: number;
   left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId; readonly until: number }[];
-  /** Its moves that have failed in a row. It is left alone until `retryAt`. */
+  /** The moves that have failed in a row. The partition is left alone until `retryAt`. */
   failure:
     | { readonly count: number; readonly retryAt: number; readonly reason: string }
     | undefined;
 }
 
 export interface WatchedNode {
-  /** When it last answered, or was first missed. */
+  /** When the node last answered, or was first missed. */
   heardAt: number;
-  /** With which the present sample began. */
+  /** The meters with which the present sample began. */
   meters: Meters | undefined;
   health: Health;
 }
@@ -63,9 +63,9 @@ export interface Watch {
 }
 
 export interface BalanceWork {
-  /** Of all ticks together. */
+  /** The sum of the lateness of all ticks. */
   latenessMs: number;
-  /** The end of this node's probation, as it was told. It passes that on to the next leader of partition 0. */
+  /** Until when this node counts as slow, as the leader of partition 0 has told it. The node reports this time to the next leader. */
   slowUntil: number;
   isRunning: boolean;
   /** When the next round is due. */

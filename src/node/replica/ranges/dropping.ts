@@ -9,8 +9,7 @@ import { termAt } from '../../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../../raft/raft.ts';
 import { emptyConfState } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/context.ts';
-import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
-import { encodeDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+import { encodeDescriptor, type RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { failCallersOfRemoved, retirePartition } from '../failure.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
@@ -19,8 +18,7 @@ import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
 import { isApplierBusy } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import { isLogDropped } from '../state/partition.ts';
+import { isLogDropped, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase } from '../storage/queue.ts';
 import { isNeededBySplit } from './in-memory.ts';
@@ -103,7 +101,7 @@ function stopRetired(replicas: Replicas, partition: Partition): void {
   forgetLatest(partition);
 }
 
-/** Only such a log can be kept for feeds: it needs no other partition at a restart. */
+/** Only a log with a sealed base can be kept for feeds, because it needs no other partition at a restart. */
 function hasSealedBase({ storage }: Partition): boolean {
   return storage.durableBase?.range?.sealedFor !== undefined;
 }
@@ -123,7 +121,7 @@ function isLogRead(replicas: Replicas, { retention, feeding }: Partition): boole
 
 function dropLog(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
-  // A store cannot forget a partition, so this base remains of it.
+  // A store cannot forget a partition, so this empty base remains of the partition.
   const base = {
     index: raft.log.lastIndex + 1,
     term: raft.currentTerm,
@@ -133,7 +131,7 @@ function dropLog(replicas: Replicas, partition: Partition): void {
   enqueueBase(replicas, partition, { base, resetLog: true });
 }
 
-/** Never rejects. What is left of its snapshots goes at the next start. */
+/** Never rejects. Snapshots that are left over are removed at the next start. */
 async function dropState(replicas: Replicas, partition: Partition): Promise<void> {
   const { snapshots } = partition;
   await snapshots.receiving;

@@ -22,13 +22,13 @@ import type { HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 
-type Copy = Omit<HeldCopy, 'release'>;
+type Copy = Omit<HeldCopy, 'free'>;
 
-/** Bytes after which the node gets a turn. Neither a store nor a receiver that works in memory would give it one. */
+/** Bytes after which the backup yields to the event loop. A store and a receiver that work in memory would never yield. */
 export const turnBytesMax = 1_048_576;
 
 /**
- * Produces the stream of a backup (`backup-format.ts`).
+ * Produces the stream of a backup (`shared/formats/backup.ts`).
  *
  * @throws QUEUE_FULL another backup is in progress
  * @throws PARTITION_BUSY, PEER_UNAVAILABLE, errors of reads: a partition cannot be copied now
@@ -57,7 +57,7 @@ export async function* backUp(
 
 async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
   const { services } = cut;
-  // Every leader has answered, so this is not below the timestamp of any acknowledged entry.
+  // Every leader has answered, so this timestamp is not below the timestamp of any acknowledged entry.
   const timestamp = services.time.hybrid.now();
   try {
     // The receiver learns that the backup has begun before the snapshots are taken, which may take long.
@@ -120,7 +120,7 @@ async function* contentOf(
 
 function checkNotEnded(services: Services, signal: AbortSignal | undefined): void {
   if (services.node.failure !== undefined) throw withoutEffect(services.node.failure);
-  if (isHostStopped(services.replicas)) {
+  if (isHostStopped(services)) {
     throw new KommanderError('the node was closed during the backup', {
       code: 'NODE_CLOSED',
       details: { nodeId: services.settings.nodeId },

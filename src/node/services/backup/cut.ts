@@ -34,11 +34,11 @@ interface Source extends VersionedRange, CaughtUp {
 }
 
 export interface Cut extends BackupWork {
-  /** Without changes under way. */
+  /** The map, without the splits and merges that are under way. */
   map: PartitionMap;
   /** The position of partition 0 when `map` was read. */
   system: CaughtUp;
-  /** Invariant: each has the version that its range has in `map`. */
+  /** Invariant: each source has the version that its range has in `map`. */
   readonly sources: Map<PartitionId, Source>;
 }
 
@@ -73,9 +73,9 @@ export async function copyIn(cut: Cut, partitionId: PartitionId): Promise<HeldCo
   }
 }
 
-/** Releases the partition's copy, if one is held. */
+/** Frees the partition's copy, if one is held. */
 export function dropSource({ sources }: Cut, partitionId: PartitionId): void {
-  sources.get(partitionId)?.copy?.release();
+  sources.get(partitionId)?.copy?.free();
   sources.delete(partitionId);
 }
 
@@ -124,9 +124,9 @@ const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE');
 function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
   const attempt = async (): Promise<CaughtUp> => {
-    const mayBorrow =
+    const mayCopyRemotely =
       services.cluster.map.version > 0 || earlierMember(services.peers, 'map') === undefined;
-    if (mayBorrow && !hasReplica(partitionOf(services.replicas, range.partitionId)))
+    if (mayCopyRemotely && !hasReplica(partitionOf(services.replicas, range.partitionId)))
       return catchUpThere(work, range);
     return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };
   };

@@ -25,7 +25,7 @@ import { type WaitLimits, waited } from '../../shared/wait.ts';
 import type { CopyPiece, HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 
-/** On whose behalf something waits. */
+/** The node and the signal of the backup for which a function works. */
 export interface BackupWork {
   readonly services: Services;
   readonly signal: AbortSignal | undefined;
@@ -44,7 +44,7 @@ export interface WantedCopy extends VersionedRange {
 
 /** The limits of one read or call. */
 export function stepLimits({ services, signal }: BackupWork): WaitLimits {
-  return { ...limitsOf(services.replicas, {}), signal };
+  return { ...limitsOf(services, {}), signal };
 }
 
 /** Waits until this node's replica has applied everything acknowledged so far. @throws as a read */
@@ -53,7 +53,7 @@ export function catchUpHere(
   { partitionId, rangeVersion }: VersionedRange,
 ): Promise<ReadResult> {
   const { services } = work;
-  checkOpen(services.replicas);
+  checkOpen(services);
   const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
   return readHere(
     services.replicas,
@@ -79,8 +79,8 @@ function checkHas(
   { rangeVersion, index }: WantedCopy,
 ): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
-  checkOpen(services.replicas);
-  // After a restart, it may have applied less than it has told a peer.
+  checkOpen(services);
+  // After a restart, the replica may have applied less than it has told a peer.
   if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
     throw partitionMoved(partition.id);
 }
@@ -104,19 +104,19 @@ async function holdState(
   );
   const { stored, clock, machineIndex, parts, range = firstRangeState } = decodeDescriptor(data);
   const snapshot = must(stored, 'the snapshot of a state machine is stored');
-  const release = (): void => {
-    // The next start removes it.
+  const free = (): void => {
+    // After the node has closed, the next start removes the snapshot.
     if (services.node.state !== 'closed')
       endSnapshotHold(services.replicas, partition, snapshot.name);
   };
   if (range.version !== wanted.rangeVersion) {
-    release();
+    free();
     throw partitionMoved(partition.id);
   }
   return {
     facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
     pieces: (start) => statePieces(services, partition, snapshot, start),
-    release,
+    free,
   };
 }
 
@@ -167,7 +167,7 @@ async function holdEntries(
         yield { bytes: Buffer.concat([...encodeRuns(entries)]), end };
       }
     },
-    release: () => hold.release(),
+    free: () => hold.release(),
   };
 }
 

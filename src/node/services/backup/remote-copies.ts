@@ -1,5 +1,5 @@
-// Copies the partitions of which the node that makes a backup has no replica. Their leader lends it a copy: it holds one, and
-// gives it piece by piece. Every call may be repeated. A loan that is not renewed ends by itself.
+// Copies the partitions of which the node that makes a backup has no replica. The leader holds a copy for that node, and
+// sends the copy piece by piece. Every call may be repeated. A hold that is not renewed ends by itself.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -16,8 +16,7 @@ import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { roundTripLimits } from '../../control/operation.ts';
-import type { PeerCall, Topic } from '../../peers/calls.ts';
-import { callPeer } from '../../peers/calls.ts';
+import { callPeer, type PeerCall, type Topic } from '../../peers/calls.ts';
 import { poll, retry, retryOn, throwWithoutEffect } from '../../peers/retry.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -25,7 +24,7 @@ import type { ReadResult } from '../../shared/api/node.ts';
 import { limitsOf } from '../../shared/call-options.ts';
 import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
 import { takeRequestId } from '../../shared/lifecycle.ts';
-import type { CopyFacts, CopyPiece, HeldCopy, Loan } from '../state/backup.ts';
+import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import {
   type BackupWork,
@@ -37,18 +36,18 @@ import {
   type WantedCopy,
 } from './local-copies.ts';
 
-/** Election timeouts for which a loan lasts, and after which the borrower renews it. */
-const loanRounds = 120;
-const renewalRounds = 30;
+/** Election timeouts for which a hold lasts, and after which the node that makes the backup renews it. */
+const holdElections = 120;
+const renewalElections = 30;
 
 /** A node whose replica has applied everything that was acknowledged before the backup. */
 export interface CaughtUp extends ReadResult {
   readonly nodeId: NodeId;
 }
 
-interface LoanName {
+interface HoldName {
   readonly partitionId: PartitionId;
-  readonly loanId: number;
+  readonly holdId: number;
 }
 
 /** Finds the leader. @throws NO_LEADER, PEER_UNAVAILABLE, and as a read */
@@ -56,11 +55,8 @@ export function catchUpThere(work: BackupWork, request: VersionedRange): Promise
   const { services } = work;
   const limits = roundTripLimits({ control: services.control, limits: stepLimits(work) });
   const call = { topic: catchUpTopic, request, limits };
-  return callLeader(
-    services.replicas,
-    partitionOf(services.replicas, request.partitionId),
-    call,
-  ).catch(throwWithoutEffect);
+  const partition = partitionOf(services.replicas, request.partitionId);
+  return callLeader(services.replicas, partition, call).catch(throwWithoutEffect);
 }
 
 /** Waits for the copy as long as `peer` answers. @throws PEER_UNAVAILABLE, and as `holdHere` */
@@ -70,8 +66,8 @@ export async function holdThere(
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
   const { services } = work;
-  const name = { partitionId: wanted.partitionId, loanId: takeRequestId(services.node) };
-  const release = keepRenewing(services, peer, name);
+  const name = { partitionId: wanted.partitionId, holdId: takeRequestId(services.node) };
+  const free = keepRenewing(services, peer, name);
   async function* pieces(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {
       const piece = await ask(work, peer, { topic: pieceTopic, request: { ...name, start } });
@@ -85,26 +81,23 @@ export async function holdThere(
     const facts = await poll(services.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
       ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } }),
     );
-    return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, release };
+    return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, free };
   } catch (error) {
-    release();
+    free();
     throw error;
   }
 }
 
-/** @returns the function that ends the loan */
-function keepRenewing(services: Services, peer: NodeId, request: LoanName): () => void {
+/** @returns the function that ends the hold */
+function keepRenewing(services: Services, peer: NodeId, request: HoldName): () => void {
   const { clock, electionMs } = services.settings;
-  const tell = (topic: Topic<LoanName, void>): void => {
-    callPeer(services.peers, peer, {
-      topic,
-      request,
-      limits: limitsOf(services.replicas, {}),
-    }).catch((error: unknown) => {
+  const tell = (topic: Topic<HoldName, void>): void => {
+    const limits = limitsOf(services, {});
+    callPeer(services.peers, peer, { topic, request, limits }).catch((error: unknown) => {
       services.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
     });
   };
-  const pauseMs = renewalRounds * electionMs;
+  const pauseMs = renewalElections * electionMs;
   const renew = (): void => {
     if (services.node.state !== 'running') return;
     tell(renewTopic);
@@ -113,7 +106,7 @@ function keepRenewing(services: Services, peer: NodeId, request: LoanName): () =
   let timer = clock.setTimer(pauseMs, renew);
   return () => {
     timer.cancel();
-    tell(releaseTopic);
+    tell(freeTopic);
   };
 }
 
@@ -143,7 +136,7 @@ function ask<Request, Response>(
   });
 }
 
-const loanName = { partitionId: whole, loanId: whole };
+const holdName = { partitionId: whole, holdId: whole };
 const place = { index: whole, term: whole, timestamp: whole };
 const parts = list(record<SnapshotPart>({ name: text, byteLength: whole }), 64);
 
@@ -159,9 +152,9 @@ const catchUpTopic: Topic<VersionedRange, CaughtUp, Services> = {
 };
 
 /** The response is undefined until the copy is held. */
-const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined, Services> = {
+const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Services> = {
   name: 'backup-hold',
-  request: record<LoanName & WantedCopy>({ ...loanName, rangeVersion: whole, index: whole }),
+  request: record<HoldName & WantedCopy>({ ...holdName, rangeVersion: whole, index: whole }),
   response: optional(
     variant<CopyFacts>({
       state: { ...place, machineIndex: whole, parts },
@@ -170,40 +163,40 @@ const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined, Services> =
   ),
   answer(services, request, from) {
     const { id } = partitionOf(services.replicas, request.partitionId);
-    const formerId = services.backups.loans.get(`${id} ${from}`)?.loanId ?? 0;
-    if (formerId < request.loanId) void lend(services, from, request);
-    const { outcome } = renewedLoan(services, from, request);
+    const formerId = services.backups.peerHolds.get(`${id} ${from}`)?.holdId ?? 0;
+    if (formerId < request.holdId) void beginHold(services, from, request);
+    const { outcome } = renewedHold(services, from, request);
     if (outcome?.status === 'rejected') throw outcome.reason;
     return outcome?.value.facts;
   },
 };
 
 /** The response is undefined after the last piece. */
-const pieceTopic: Topic<LoanName & { readonly start: number }, CopyPiece | undefined, Services> = {
+const pieceTopic: Topic<HoldName & { readonly start: number }, CopyPiece | undefined, Services> = {
   name: 'backup-piece',
-  request: record({ ...loanName, start: whole }),
+  request: record({ ...holdName, start: whole }),
   response: optional(record<CopyPiece>({ end: whole, bytes: block })),
   async answer(services, request, from) {
-    const { outcome } = renewedLoan(services, from, request);
+    const { outcome } = renewedHold(services, from, request);
     if (outcome?.status !== 'fulfilled') throw notHeld(services, request);
     for await (const piece of outcome.value.pieces(request.start)) return piece;
     return undefined;
   },
 };
 
-const renewTopic: Topic<LoanName, void, Services> = {
+const renewTopic: Topic<HoldName, void, Services> = {
   name: 'backup-renew',
-  request: record<LoanName>(loanName),
+  request: record<HoldName>(holdName),
   response: nothing,
   answer(services, name, from) {
-    renewedLoan(services, from, name);
+    renewedHold(services, from, name);
   },
 };
 
-const releaseTopic: Topic<LoanName, void, Services> = {
+const freeTopic: Topic<HoldName, void, Services> = {
   ...renewTopic,
   name: 'backup-release',
-  answer: (services, name, from) => endLoan(services, from, name),
+  answer: (services, name, from) => endHold(services, from, name),
 };
 
 export const backupTopics: readonly Topic<unknown, unknown, Services>[] = [
@@ -211,50 +204,50 @@ export const backupTopics: readonly Topic<unknown, unknown, Services>[] = [
   holdTopic,
   pieceTopic,
   renewTopic,
-  releaseTopic,
+  freeTopic,
 ];
 
-/** Never rejects: the loan keeps the error for its borrower. */
-async function lend(
+/** Never rejects: the hold keeps the error for the peer. */
+async function beginHold(
   services: Services,
   peer: NodeId,
-  request: LoanName & WantedCopy,
+  request: HoldName & WantedCopy,
 ): Promise<void> {
-  const { partitionId, loanId } = request;
-  endLoan(services, peer, request);
-  const loan: Loan = {
-    loanId,
+  const { partitionId, holdId } = request;
+  endHold(services, peer, request);
+  const hold: PeerHold = {
+    holdId,
     ended: new AbortController(),
     expiry: undefined,
     outcome: undefined,
   };
-  const { signal } = loan.ended;
-  services.backups.loans.set(`${partitionId} ${peer}`, loan);
-  [loan.outcome] = await Promise.allSettled([holdHere({ services, signal }, request)]);
-  if (signal.aborted && loan.outcome.status === 'fulfilled') loan.outcome.value.release();
+  const { signal } = hold.ended;
+  services.backups.peerHolds.set(`${partitionId} ${peer}`, hold);
+  [hold.outcome] = await Promise.allSettled([holdHere({ services, signal }, request)]);
+  if (signal.aborted && hold.outcome.status === 'fulfilled') hold.outcome.value.free();
 }
 
-function renewedLoan(services: Services, peer: NodeId, name: LoanName): Loan {
+function renewedHold(services: Services, peer: NodeId, name: HoldName): PeerHold {
   const { clock, electionMs } = services.settings;
-  const loan = services.backups.loans.get(`${name.partitionId} ${peer}`);
-  if (loan?.loanId !== name.loanId) throw notHeld(services, name);
-  loan.expiry?.cancel();
-  loan.expiry = clock.setTimer(loanRounds * electionMs, () => endLoan(services, peer, name));
-  return loan;
+  const hold = services.backups.peerHolds.get(`${name.partitionId} ${peer}`);
+  if (hold?.holdId !== name.holdId) throw notHeld(services, name);
+  hold.expiry?.cancel();
+  hold.expiry = clock.setTimer(holdElections * electionMs, () => endHold(services, peer, name));
+  return hold;
 }
 
-/** Ends this loan, or an earlier one of the same partition. */
-function endLoan({ backups: { loans } }: Services, peer: NodeId, name: LoanName): void {
+/** Ends this hold, or an earlier one of the same partition. */
+function endHold({ backups: { peerHolds } }: Services, peer: NodeId, name: HoldName): void {
   const key = `${name.partitionId} ${peer}` as const;
-  const loan = loans.get(key);
-  if (loan === undefined || loan.loanId > name.loanId) return;
-  loans.delete(key);
-  loan.expiry?.cancel();
-  loan.ended.abort();
-  if (loan.outcome?.status === 'fulfilled') loan.outcome.value.release();
+  const hold = peerHolds.get(key);
+  if (hold === undefined || hold.holdId > name.holdId) return;
+  peerHolds.delete(key);
+  hold.expiry?.cancel();
+  hold.ended.abort();
+  if (hold.outcome?.status === 'fulfilled') hold.outcome.value.free();
 }
 
-function notHeld({ settings }: Services, { partitionId }: LoanName): Error {
+function notHeld({ settings }: Services, { partitionId }: HoldName): Error {
   return notCopied(
     partitionId,
     `"${settings.nodeId}" has dropped its copy, after a restart or a long silence`,

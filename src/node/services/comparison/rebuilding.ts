@@ -1,5 +1,4 @@
-// Replaces the state of a replica by that of one which the operator trusts. The replica pauses, copies a snapshot of the other
-// one as a backup would, applies its own log up to that snapshot's index, and there stores and restores the copy. Its log, term
+// Replaces the state of a replica by the state of a replica that the operator trusts. The replica pauses, copies a snapshot of the trusted one as a backup would, applies its own log up to that snapshot's index, and there stores and restores the copy. Its log, term
 // and vote stay, so the partition never has fewer voters.
 
 import { flag, record, text, whole } from '../../../base/codec.ts';
@@ -17,8 +16,7 @@ import { addPause, cancelPause } from '../../replica/pauses.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { isNeededBySplit } from '../../replica/ranges/in-memory.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import type { CopiedState } from '../../replica/snapshots/replacing.ts';
-import { replaceState, storeCopy } from '../../replica/snapshots/replacing.ts';
+import { type CopiedState, replaceState, storeCopy } from '../../replica/snapshots/replacing.ts';
 import { endSnapshotHold } from '../../replica/snapshots/stored.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { checkpointProposal } from '../../replica/state/proposals.ts';
@@ -57,17 +55,17 @@ export async function rebuild(
   given: RebuildOptions,
 ): Promise<Comparison> {
   const { nodeId, from, ...options } = checkedOptions(given);
-  checkOpen(services.replicas);
+  checkOpen(services);
   if (partitionOf(services.replicas, partitionId).id === 0)
     throw badArgument('partitionId', 'partition 0 has no state of the application');
   const [target, source] = [memberIn(services, 'nodeId', nodeId), memberIn(services, 'from', from)];
   if (target === source) throw badArgument('from', 'it is the node that is to be rebuilt');
-  const limits = limitsOf(services.replicas, options, rebuildMsMax);
+  const limits = limitsOf(services, options, rebuildMsMax);
   for (let isRenewing = false; ; isRenewing = true) {
     const request = {
       partitionId,
       from: source,
-      timeoutMs: restMs(services.replicas, limits),
+      timeoutMs: restMs(services, limits),
       isRenewing,
     };
     const copying = callPeer(services.peers, target, { topic: rebuildTopic, request, limits });
@@ -85,7 +83,7 @@ export async function rebuild(
 
 function upgradeNeeded(peer: NodeId): KommanderError {
   return new KommanderError(
-    `"${peer}" runs an earlier release, which cannot rebuild a replica; upgrade it first`,
+    `"${peer}" runs an earlier free, which cannot rebuild a replica; upgrade it first`,
     { code: 'UPGRADE_NEEDED', details: { peer } },
   );
 }
@@ -129,7 +127,7 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex, Services> = {
 
 function checkRebuildable(services: Services, partition: Partition, from: NodeId): void {
   const { id: partitionId, machine } = partition;
-  checkOpen(services.replicas);
+  checkOpen(services);
   checkServing(services.replicas, partition);
   if (machine?.snapshot === undefined) throw notOffered(partitionId, 'rebuilds', 'snapshot');
   const members = replicaNodes(services.replicas, partition);
@@ -146,7 +144,7 @@ function checkRebuildable(services: Services, partition: Partition, from: NodeId
 }
 
 async function writeCheckpoint({ services, partition, signal }: Work): Promise<void> {
-  await waited<CommitResult>(limitsOf(services.replicas, { signal }), (wait) =>
+  await waited<CommitResult>(limitsOf(services, { signal }), (wait) =>
     submitProposal(services.replicas, partition, checkpointProposal(wait, true)),
   ).catch((error: unknown) => {
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
@@ -176,7 +174,7 @@ async function rebuildHere(work: Work): Promise<LogIndex> {
   return copiedIndex;
 }
 
-/** A leader has judged writes that are not applied yet by its ledger, which the snapshot replaces too. */
+/** A leader must not be rebuilt: it has judged unapplied writes by its ledger, and the snapshot replaces the ledger too. */
 function checkFollowing({ services, partition }: Work): void {
   if (!isLeading(services.replicas, partition)) return;
   const reason =
@@ -186,7 +184,7 @@ function checkFollowing({ services, partition }: Work): void {
   throw busy(partition, reason);
 }
 
-/** Calls `use` while the replica stands at `index`. Once that has begun, it is awaited whatever the time. */
+/** Calls `use` while the replica stands at `index`. Once `use` has begun, it is awaited even after the deadline. */
 function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promise<void> {
   const { services, partition, signal } = work;
   let using: Promise<void> | undefined;
@@ -213,7 +211,7 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
     index: applying.lastApplied,
   };
   // The trusted replica answers PARTITION_MOVED while it has applied less than this one.
-  const held = await retry(services.peers, limitsOf(services.replicas, { signal }), whenMoved, () =>
+  const held = await retry(services.peers, limitsOf(services, { signal }), whenMoved, () =>
     holdThere({ services, signal }, from, wanted),
   );
   try {
@@ -222,7 +220,7 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
     const copy = { ...facts, stored: undefined, clock: facts.timestamp, range: ranging.applied };
     return await storeCopy(services.replicas, partition, copy, held.pieces(0));
   } finally {
-    held.release();
+    held.free();
   }
 }
 

@@ -29,7 +29,7 @@ export async function verify(
   given: WaitOptions | undefined,
 ): Promise<Verification> {
   const options = checkedOptions(given);
-  checkOpen(services.replicas);
+  checkOpen(services);
   const ids =
     partitionId === undefined
       ? [...services.cluster.map.entries.keys()]
@@ -37,7 +37,7 @@ export async function verify(
   const waiting = ids.values();
   const partitions: Comparison[] = [];
   const work = async (): Promise<void> => {
-    // One that was merged meanwhile is part of another.
+    // A partition that was merged meanwhile is compared as part of its target.
     for (const id of waiting)
       if (id === partitionId || services.cluster.map.entries.has(id))
         partitions.push(await verifyOne(services, id, options));
@@ -54,26 +54,19 @@ export async function verifyOne(
   partitionId: PartitionId,
   options: WaitOptions,
 ): Promise<Comparison> {
-  const limits = limitsOf(services.replicas, options, verifyMsMax);
+  const limits = limitsOf(services, options, verifyMsMax);
   const attempt = (): Promise<Comparison> => {
-    const request = {
-      partitionId,
-      timeoutMs: restMs(services.replicas, limits),
-      isOnlyIfSmall: false,
-    };
-    return callLeader(services.replicas, partitionOf(services.replicas, partitionId), {
-      topic: compareTopic,
-      request,
-      limits,
-    });
+    const request = { partitionId, timeoutMs: restMs(services, limits), isOnlyIfSmall: false };
+    const call = { topic: compareTopic, request, limits };
+    return callLeader(services.replicas, partitionOf(services.replicas, partitionId), call);
   };
   // A partition without a quorum must not hold up the others for minutes.
-  const deadlineMs = Math.min(limits.deadlineMs, limitsOf(services.replicas, {}).deadlineMs);
+  const deadlineMs = Math.min(limits.deadlineMs, limitsOf(services, {}).deadlineMs);
   try {
     return await retry(services.peers, { ...limits, deadlineMs }, whenLeaderless, attempt);
   } catch (error) {
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
-    checkOpen(services.replicas);
+    checkOpen(services);
     const nodeId = isKommanderError(error, 'PEER_UNAVAILABLE') ? error.details.peer : undefined;
     const reason = isUnknownCall(error) ? earlierRelease : error.message;
     return { ...uncompared(partitionId), outcome: 'incomplete', skipped: [{ nodeId, reason }] };

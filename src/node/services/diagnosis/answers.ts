@@ -1,4 +1,4 @@
-// Answers three questions about one partition, whether or not something is wrong: who leads it, what its writes wait for,
+// Explains one partition, whether or not something is wrong: who leads it, what its writes wait for,
 // and what keeps its log.
 
 import { thresholds } from '../../../base/thresholds.ts';

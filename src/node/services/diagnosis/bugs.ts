@@ -6,7 +6,7 @@ import { nowMs } from '../../shared/context.ts';
 import { messageText } from '../../shared/wording.ts';
 import type { Services } from '../state/context.ts';
 
-/** Every command may meet the same bug. In this time, a partition logs so many different ones, each once. */
+/** Every command may meet the same bug. So in one period, a partition logs at most `messagesMax` different bugs, each once. */
 export const bugLogLimits = { periodMs: 10_000, messagesMax: 8 } as const;
 
 export function noteBug(services: Services, { partitionId, index, error }: ApplyBug): void {

@@ -1,5 +1,4 @@
-// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses
-// one call is asked no more.
+// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses one call is not asked again.
 
 import { nextTurn } from '../../../base/sleep.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';

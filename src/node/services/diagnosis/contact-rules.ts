@@ -10,7 +10,7 @@ import { expiredFinding, otherDirectoryFinding } from '../../shared/wording.ts';
 import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
 
-/** Our own error codes, and the texts of the system and of OpenSSL. The first that fits counts. */
+/** Our own error codes, and the texts of the system and of OpenSSL. The first pattern that fits counts. */
 const signs = [
   [/^NOT_AUTHENTICATED/, 'wrong-secret'],
   [
@@ -39,13 +39,13 @@ interface Complaint {
   readonly cause: ContactCause;
   readonly reason: string;
   readonly silentMs: number;
-  /** Longer than it takes to connect to a node that has just started. */
+  /** The silence is longer than it takes to connect to a node that has just started. */
   readonly isLasting: boolean;
 }
 
 export function contactFindings(facts: Facts): Finding[] {
   const members = new Set([facts.own.nodeId, ...facts.own.connections.map(({ peer }) => peer)]);
-  // Its own report says so, and that explains the failures in both directions.
+  // A node with an expired certificate says so in its own report, which explains the failures in both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
   const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
   const complaints = facts.reports
@@ -81,7 +81,7 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
 }
 
 function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
-  // Such a node closes its port once it knows.
+  // A node with another directory closes its port once it knows that it is refused.
   if (directory === 'other') return 'directory-refused';
   const sign = signs.find(([pattern]) => pattern.test(failure))?.[1];
   return sign ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
@@ -92,7 +92,7 @@ function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
   if (cause.startsWith('directory'))
     return 'it showed a directory that the cluster does not know it with';
   if (endpoint === undefined) return 'its address is not known';
-  // The rest repeats it in the words of the other side, and gives advice.
+  // The rest of the message repeats the reason in the words of the other side, and gives advice.
   const said = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
   const reason = said ?? (isConnected ? 'the connection is open but silent' : 'not connected');
   return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
@@ -102,7 +102,7 @@ function rank({ cause }: Complaint): number {
   return findingCauses.indexOf(cause);
 }
 
-/** Those who say the same share a line. */
+/** Nodes that say the same share a line. */
 function evidenceOf(complaints: readonly Complaint[]): string[] {
   const groups = Map.groupBy(complaints, ({ peer, reason }) => `${peer} ${reason}`);
   const lines = [...groups.values()].map((alike) => {

@@ -27,9 +27,9 @@ import { findingsAbout, findingsOf } from './rules.ts';
 export function diagnosisMethods(services: Services): DiagnosisMethods {
   const { nodeId } = services.settings;
   let collecting: Promise<Facts> | undefined;
-  /** Those who ask about the whole cluster at the same time share the work. */
+  /** Callers that ask about the whole cluster at the same time share the work. */
   const collect = (partitionId?: PartitionId): Promise<Facts> => {
-    if (services.node.failure === undefined) checkOpen(services.replicas);
+    if (services.node.failure === undefined) checkOpen(services);
     if (partitionId !== undefined) return collectFacts(services, partitionId);
     collecting ??= collectFacts(services).finally(() => {
       collecting = undefined;

@@ -76,7 +76,7 @@ function recentSyncMs(services: Services): number | undefined {
   return times.length < syncSamplesMin ? undefined : times[(times.length - 1) >> 1];
 }
 
-/** Without the time for which the event loop stood still. */
+/** For how long the present write has been running, without the time for which the event loop stood still. */
 function busyMs(services: Services): number {
   const { busySinceMs = Number.POSITIVE_INFINITY } = services.replicas.writer;
   const sinceMs = Math.max(busySinceMs, services.history.blocked?.atMs ?? busySinceMs);
@@ -84,20 +84,15 @@ function busyMs(services: Services): number {
 }
 
 function connectionReport(services: Services, peer: NodeId): ConnectionReport {
-  const { settings } = services;
-  const {
-    silentTicks = 0,
-    clock,
-    endpoint,
-    isConnected = false,
-  } = services.peers.table.get(peer) ?? {};
-  const other = otherDirectoryOf(services.peers, peer);
+  const { peers, settings } = services;
+  const { silentTicks = 0, clock, endpoint, isConnected = false } = peers.table.get(peer) ?? {};
+  const other = otherDirectoryOf(peers, peer);
   return {
     peer,
     endpoint,
     isConnected,
-    silentMs: hasContact(services.peers, peer) ? 0 : Math.max(1, silentTicks) * settings.tickMs,
-    failure: isConnected ? undefined : services.peers.transport.failureOf?.(peer),
+    silentMs: hasContact(peers, peer) ? 0 : Math.max(1, silentTicks) * settings.tickMs,
+    failure: isConnected ? undefined : peers.transport.failureOf?.(peer),
     directory: other && (other.isEmpty ? 'empty' : 'other'),
     clock: clock && {
       aheadMs: Math.round(clock.originMs + nowMs(services) - settings.clock.wallMs()),

@@ -1,4 +1,4 @@
-// The rules for what a node knows about itself: its state, disk, event loop and certificate; and for the clocks.
+// The rules for what a node knows about itself: its state, disk, event loop and certificate.
 
 import { isNearlyFull, thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, listed, sizeText, timeText } from '../../../base/wording.ts';

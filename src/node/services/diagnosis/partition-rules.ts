@@ -1,4 +1,4 @@
-// The rules for partitions. Each gives symptoms of one partition; those with the same cause and node become one finding,
+// The rules for partitions. Each rule gives the symptoms of one partition. Symptoms with the same cause and node become one finding,
 // with the evidence of the first few.
 
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
@@ -14,7 +14,7 @@ const examplesMax = 3;
 
 interface Symptom extends Pick<Finding, 'cause' | 'severity' | 'nodeId' | 'nextStep'> {
   readonly partitionId: PartitionId;
-  /** Continues with the partitions. */
+  /** The beginning of a sentence, which the list of partitions completes. */
   readonly summary: string;
   readonly evidence: () => string;
 }
@@ -24,14 +24,14 @@ interface Case extends Facts {
   readonly faults: ReadonlyMap<NodeId, FindingCause>;
 }
 
-/** These nodes vote for nobody. */
+/** A node with one of these causes votes for nobody. */
 const lostBy: readonly FindingCause[] = [
   'node-down',
   'directory-emptied',
   'directory-refused',
   'disk-full',
 ];
-/** These may have a quorum among themselves. */
+/** Nodes with these causes may have a quorum among themselves. */
 const hiddenBy: readonly FindingCause[] = [
   'node-unreachable',
   'wrong-secret',
@@ -69,18 +69,17 @@ function isPlainlyWell([only, other]: readonly ReplicaReport[]): boolean {
 function findingOf(symptoms: readonly Symptom[]): Finding | [] {
   const [first] = symptoms;
   if (first === undefined) return [];
-  const { partitionId, ...shared } = first;
+  const { partitionId: _, ...shared } = first;
   const ids = [...new Set(symptoms.map((each) => each.partitionId))];
   const lead = symptoms.length > examplesMax ? 'for example in' : 'in';
   const examples = Map.groupBy(symptoms.slice(0, examplesMax), (each) => each.evidence());
   return {
     ...shared,
-    summary: `${first.summary} ${ids.length === 1 ? `partition ${partitionId}` : `partitions ${listed(ids)}`}`,
+    summary: `${first.summary} ${partitionsText(ids)}`,
     evidence: [...examples].map(([line, alike]) =>
       ids.length === 1 ? line : `${lead} ${listed(alike.map((each) => each.partitionId))}: ${line}`,
     ),
-    partitionIds: ids.slice(0, partitionIdsMax),
-    partitionCount: ids.length,
+    ...about(ids),
   };
 }
 
@@ -93,7 +92,7 @@ function hasFault({ faults }: Case, nodeId: NodeId, causes: readonly FindingCaus
   return causes.some((cause) => faults.get(nodeId) === cause);
 }
 
-/** The asked node has no contact with it, and a finding on one of the two says why. */
+/** Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why. */
 function isHidden(known: Case, nodeId: NodeId): boolean {
   const { own } = known;
   if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;
@@ -264,4 +263,14 @@ function longLog(replicas: readonly ReplicaReport[]): Symptom[] {
       nextStep: logStep(replica),
     },
   ];
+}
+
+export function about(
+  ids: readonly PartitionId[],
+): Pick<Finding, 'partitionIds' | 'partitionCount'> {
+  return { partitionIds: ids.slice(0, partitionIdsMax), partitionCount: ids.length };
+}
+
+export function partitionsText(ids: readonly PartitionId[]): string {
+  return `${ids.length === 1 ? 'partition' : 'partitions'} ${listed(ids)}`;
 }

@@ -1,4 +1,4 @@
-// The facts of one replica. It is only looked at, so one that sleeps stays asleep.
+// The facts of one replica. Collecting them only reads, so a replica that sleeps stays asleep.
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -15,7 +15,7 @@ import type { Awaited } from '../state/diagnosis.ts';
 
 /** A log is long when it holds as much as should have led to this many checkpoints. */
 const longCheckpoints = 4;
-/** Stand in for the options where automatic checkpoints are off. */
+/** These values stand in for the options where automatic checkpoints are off. */
 const usualCheckpoint = { entries: 250_000, bytes: 67_108_864 } as const;
 
 export function replicaReport(services: Services, partition: Partition): ReplicaReport {
@@ -46,7 +46,7 @@ export function replicaReport(services: Services, partition: Partition): Replica
   };
 }
 
-/** Whether a rule might find something in the replica's report. Cheap enough to ask of all. */
+/** Whether a rule might find something in the replica's report. The check is cheap enough for all replicas. */
 export function isRemarkable(services: Services, partition: Partition): boolean {
   if (leaderNode(services.replicas, partition) === undefined) return true;
   return services.history.delays.has(partition.id) || isLogLong(services, partition);
@@ -73,7 +73,7 @@ function delayMs(services: Services, partition: Partition, awaited: Awaited): nu
   return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
 }
 
-/** How far a leader knows the node to have its log; 0 if it knows nothing. What a lost directory had confirmed is void. */
+/** The index up to which the node has confirmed the leader's log; 0 if it has confirmed nothing. What a lost directory had confirmed is void. */
 export function confirmedIndex(
   services: Services,
   nodeId: NodeId,
@@ -123,7 +123,7 @@ function isLogLong({ settings }: Services, partition: Partition): boolean {
   );
 }
 
-/** Of the entries that were applied last: the size of older ones is not known. */
+/** The mean size of the entries that were applied last. The size of older entries is not known. */
 function meanEntryBytes({ retention, applying }: Partition): number {
   const { index = 0, bytes = 0 } = retention.marks[0] ?? {};
   return (retention.appliedBytes - bytes) / Math.max(1, applying.lastApplied - index);

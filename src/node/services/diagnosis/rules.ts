@@ -16,7 +16,7 @@ import { stateFindings } from './state-rules.ts';
 export function findingsOf(facts: Facts): Finding[] {
   const { own, reports } = facts;
   const failure = failureFinding(own);
-  // Such a node hears nothing of the cluster, so all else that it knows is out of date.
+  // A node that is refused or has failed hears nothing of the cluster, so everything else that it knows is out of date.
   if (failure !== undefined) return [failure];
   const contacts = contactFindings(facts);
   const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(facts)]);

@@ -1,7 +1,16 @@
-// The facts about the states that a node holds: its memory, their sizes, what is wrong with them, and its clock. They travel in
-// a call of their own, because the format of the other facts is that of a release.
+// The facts about the states that a node holds: its memory, their sizes, what is wrong with them, and its clock. These facts travel in a call of their own, because a release has fixed the format of the other facts.
 
-import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import {
+  type Codec,
+  choice,
+  flag,
+  list,
+  nothing,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { Topic } from '../../peers/calls.ts';
@@ -21,7 +30,8 @@ export function stateReport(
   services: Services,
   sizesMax: number = reportedPartitionsMax,
 ): StateReport {
-  const troubled = troubledReplicas(services.replicas);
+  const { replicas } = services;
+  const troubled = troubledReplicas(replicas);
   const bugs = [...services.history.bugs].flatMap(
     ([partitionId, { count, index, message, atMs }]) => {
       const agoMs = Math.round(nowMs(services) - atMs);
@@ -32,8 +42,8 @@ export function stateReport(
     message === undefined ? [] : { partitionId, message },
   );
   return {
-    memory: services.replicas.memory.status,
-    largestStates: stateSizes(services.replicas).slice(0, sizesMax),
+    memory: replicas.memory.status,
+    largestStates: stateSizes(replicas).slice(0, sizesMax),
     differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
     digestFailures: few(failures),
     bugs: few(bugs),
@@ -54,6 +64,12 @@ function few<Item>(items: readonly Item[]): readonly Item[] {
   return items.slice(0, reportedPartitionsMax);
 }
 
+/** A number with three decimal places. */
+export const thousandths: Codec<number> = {
+  write: (writer, value) => whole.write(writer, Math.round(value * 1_000)),
+  read: (reader) => whole.read(reader) / 1_000,
+};
+
 const memory = record<MemoryStatus>({
   process: optional(
     record<MemoryReading>({
@@ -67,14 +83,11 @@ const memory = record<MemoryStatus>({
   stateBytes: whole,
   quotaBytes: optional(whole),
   nearestLimit: optional(choice(['heap', 'resident', 'quota'])),
-  fullness: {
-    write: (writer, share) => whole.write(writer, Math.round(share * 1_000)),
-    read: (reader) => whole.read(reader) / 1_000,
-  },
+  fullness: thousandths,
   isRefusing: flag,
 });
 
-/** Its list of states is complete. */
+/** The response lists all states, not only the largest. */
 export const stateTopic: Topic<void, StateReport, Services> = {
   name: 'diagnosis.states',
   request: nothing,

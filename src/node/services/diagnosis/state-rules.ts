@@ -2,12 +2,11 @@
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import { durationText, few, listed, sizeText } from '../../../base/wording.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
 import type { Verdict } from '../../shared/api/comparison.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
 import type { Facts } from './facts.ts';
-import { partitionIdsMax } from './partition-rules.ts';
+import { about, partitionsText } from './partition-rules.ts';
 
 /** Differences that get a finding each. One mistake in a state machine shows in all its partitions. */
 export const differencesMax = 5;
@@ -68,7 +67,7 @@ function differenceFindings({ reports, partitions }: Facts): Finding[] {
   const latest = new Map(
     all.sort((a, b) => a.index - b.index).map((verdict) => [verdict.partitionId, verdict]),
   );
-  // Those that were asked about come first.
+  // The partitions that were asked about come first.
   const rank = ({ partitionId }: Verdict): number => Number(!partitions.has(partitionId));
   const verdicts = [...latest.values()].sort(
     (a, b) => rank(a) - rank(b) || a.partitionId - b.partitionId,
@@ -156,12 +155,4 @@ function digestFindings({ reports }: Facts): Finding[] {
         'Act now: a typed state that cannot be encoded stops all its replicas at the next checkpoint. Until then a command can remove the value; afterwards only a restart with a corrected apply or a stateCodec helps. Then run `kommander verify`.',
     },
   ];
-}
-
-function about(ids: readonly PartitionId[]): Pick<Finding, 'partitionIds' | 'partitionCount'> {
-  return { partitionIds: ids.slice(0, partitionIdsMax), partitionCount: ids.length };
-}
-
-function partitionsText(ids: readonly PartitionId[]): string {
-  return `${ids.length === 1 ? 'partition' : 'partitions'} ${listed(ids)}`;
 }

@@ -28,7 +28,7 @@ import type { MetersJson } from '../../shared/api/metrics.ts';
 import type { Services } from '../state/context.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
-import { stateTopic } from './state-report.ts';
+import { stateTopic, thousandths } from './state-report.ts';
 
 /** Partitions in one call: a few milliseconds of work. */
 export const pagePartitionsMax = 256;
@@ -36,15 +36,9 @@ const listMax = 65_536;
 
 export interface ReplicasRequest {
   readonly partitionIds: readonly PartitionId[];
-  /** These report too, so the followers that they lead are left out unless something is remarkable. */
+  /** These nodes report too. A follower of one of them is left out, unless something about it is remarkable. */
   readonly leaders: readonly NodeId[];
 }
-
-/** Milliseconds, to the microsecond. */
-const duration: Codec<number> = {
-  write: (writer, ms) => whole.write(writer, Math.round(ms * 1_000)),
-  read: (reader) => whole.read(reader) / 1_000,
-};
 
 /** As JSON, so that a release can add meters. No rule looks into them. */
 const meters: Codec<MetersJson> = {
@@ -129,7 +123,7 @@ export const nodeTopic: Topic<void, NodeReport, Services> = {
     disk: record({
       space: optional(record({ freeBytes: whole, totalBytes: whole })),
       fullMs: optional(whole),
-      syncMs: optional(duration),
+      syncMs: optional(thousandths),
       busyMs: whole,
     }),
     blocked: optional(record({ forMs: whole, agoMs: whole, isByDisk: flag })),
@@ -161,7 +155,7 @@ export function replicaReports(
   { partitionIds, leaders }: ReplicasRequest,
 ): ReplicaReport[] {
   const reports: ReplicaReport[] = [];
-  // Until then, its replicas have nothing but the list of first members.
+  // Until the cluster has formed, the replicas have nothing but the list of first members.
   if (!services.cluster.genesis.isComplete) return reports;
   for (const partitionId of partitionIds) {
     const partition = services.replicas.partitions.get(partitionId);

@@ -36,11 +36,11 @@ export interface Cursor {
   readonly partitionId: PartitionId;
   readonly options: WaitOptions;
   nextIndex: LogIndex;
-  /** The peer to ask first: it has served the last page, or leads. */
+  /** The peer to ask first: the one that has served the last page, or the leader. */
   peer: NodeId | undefined;
 }
 
-/** What the nodes that lack an entry have: where their logs begin. */
+/** No node has served the entry; `firstIndexes` are where their logs begin. */
 interface Lack {
   readonly kind: 'lack';
   readonly firstIndexes: readonly LogIndex[];
@@ -50,14 +50,15 @@ const searchMsMax = 2_147_483_647;
 
 /** Consecutive entries from the cursor on; none if the partition is idle. @throws as `entries` */
 export async function nextPage(services: Services, cursor: Cursor): Promise<readonly Entry[]> {
+  const { replicas } = services;
   const { partitionId, nextIndex: fromIndex } = cursor;
-  const { signal, deadlineMs } = limitsOf(services.replicas, cursor.options, searchMsMax);
+  const { signal, deadlineMs } = limitsOf(services, cursor.options, searchMsMax);
   const { electionMs } = services.settings;
-  const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
+  const request = pageRequest(services, cursor);
   const patientUntilMs = nowMs(services) + request.waitMs;
   for (let attempt = 0; ; attempt++) {
     checkPartition(services, partitionId);
-    const own = await servePage(services.replicas, request, { signal, isPatient: true });
+    const own = await servePage(replicas, request, { signal, isPatient: true });
     if (own.kind === 'page') {
       cursor.peer = undefined;
       return own.entries;
@@ -72,21 +73,26 @@ export async function nextPage(services: Services, cursor: Cursor): Promise<read
     checkComing(services, request, firstIndexOf(answer, fromIndex, isPatient));
     const waitMs = Math.min(electionMs, deadlineMs - nowMs(services));
     if (waitMs <= 0) throw noSource(services, partitionId);
-    const partition = withLog(services.replicas, partitionId);
+    const partition = withLog(replicas, partitionId);
     if (partition === undefined) await backOff(services.peers, { signal, deadlineMs }, attempt);
     else if (!isServed(partition, fromIndex))
-      await untilApplied(services.replicas, partition, { waitMs, signal, isPatient: false });
+      await untilApplied(replicas, partition, { waitMs, signal, isPatient: false });
     else {
       // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few are left hanging.
       const restMs = deadlineMs - nowMs(services);
       const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
-      const entries = await storedPage(services.replicas, partition, fromIndex, limits);
+      const entries = await storedPage(replicas, partition, fromIndex, limits);
       if (entries !== undefined) return entries;
     }
   }
 }
 
-/** The consumer may answer an entry with a local read. */
+function pageRequest({ settings }: Services, { partitionId, nextIndex }: Cursor): PageRequest {
+  const waitMs = feedLimits.waitElections * settings.electionMs;
+  return { partitionId, fromIndex: nextIndex, waitMs };
+}
+
+/** The consumer may react to an entry with a local read, which must not show an older state. */
 function noteServed(services: Services, partitionId: PartitionId, entries: readonly Entry[]): void {
   const partition = services.replicas.partitions.get(partitionId);
   if (partition !== undefined && isLagging(partition))
@@ -96,12 +102,8 @@ function noteServed(services: Services, partitionId: PartitionId, entries: reado
 /** Whether the partition has reached the cursor. A node without a log of it asks its peers. @throws as `entries` */
 export async function isReached(services: Services, cursor: Cursor): Promise<boolean> {
   const { partitionId, nextIndex: fromIndex } = cursor;
-  const limits = limitsOf(services.replicas, cursor.options, searchMsMax);
-  const request = {
-    partitionId,
-    fromIndex,
-    waitMs: feedLimits.waitElections * services.settings.electionMs,
-  };
+  const limits = limitsOf(services, cursor.options, searchMsMax);
+  const request = pageRequest(services, cursor);
   const found = await poll(services.peers, limits, async () => {
     checkPartition(services, partitionId);
     const lastIndex = withLog(services.replicas, partitionId)?.raft.log.lastIndex ?? 0;
@@ -116,13 +118,13 @@ export async function isReached(services: Services, cursor: Cursor): Promise<boo
 
 /** @throws NODE_CLOSED, UNKNOWN_PARTITION, and what has stopped this node's replica */
 export function checkPartition(services: Services, partitionId: PartitionId): void {
-  checkOpen(services.replicas);
+  checkOpen(services);
   if (isMerged(services.cluster.map, partitionId)) return;
   const { stopped } = partitionOf(services.replicas, partitionId);
   if (stopped !== undefined) throw withoutEffect(stopped);
 }
 
-/** The first page that a peer has; otherwise what all answers say. */
+/** The first page that a peer serves, or else where the logs of all nodes begin. */
 async function askPeers(
   services: Services,
   cursor: Cursor,
@@ -139,7 +141,7 @@ async function askPeers(
     // An untried peer must answer at once, so that a dead one is soon told from an idle one.
     const request = known >= 0 ? waiting : { ...waiting, waitMs: 0 };
     const timeoutMs = request.waitMs + waiting.waitMs / 2;
-    const limits = limitsOf(services.replicas, { ...cursor.options, timeoutMs });
+    const limits = limitsOf(services, { ...cursor.options, timeoutMs });
     cursor.peer = undefined;
     try {
       const answer = await callPeer(services.peers, peer, { topic: pageTopic, request, limits });
@@ -156,8 +158,7 @@ async function askPeers(
 }
 
 /**
- * Where the longest log begins. One that is behind `fromIndex` may catch up when it has a leader again, but one that has
- * missed its removal never does. So in the end, those that have compacted the entry decide.
+ * Where the longest log begins. A replica that is behind `fromIndex` may catch up when it has a leader again, but a replica that has missed its removal never does. So once patience has ended, only the logs that have compacted the entry count.
  */
 function firstIndexOf(
   { firstIndexes }: Lack,
@@ -176,7 +177,7 @@ function isHeldHere(services: Services, { partitionId, fromIndex }: PageRequest)
   return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
 }
 
-/** Throws if waiting will not help. @param storedFirst of the longest log that was found */
+/** Throws if waiting will not help. @param storedFirst where the longest log that was found begins */
 function checkComing(
   services: Services,
   request: PageRequest,

@@ -1,5 +1,5 @@
 // The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the SDK collects. The API has no
-// observable histogram, so durations are held until then and recorded in one loop, which is cheaper than one by one.
+// observable histogram, so durations are held until the collection and recorded in one loop, which is cheaper than one by one.
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';

@@ -1,5 +1,5 @@
 // Connects a node to the providers that the application has registered with OpenTelemetry, before or after the node was opened.
-// They are taken from where all copies of its API share them. So the package is never loaded, and may be anywhere, also in a bundle.
+// The providers are taken from the global registry that all copies of the API share. So the package is never loaded, and may be anywhere, also in a bundle.
 
 import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../../base/release.ts';
@@ -24,7 +24,7 @@ export function followProviders(services: Services): void {
   followProvidersWith(services, () => metricsOf(services));
 }
 
-/** The same for a node whose host is in another thread. */
+/** As `followProviders`, for a node whose host is in another thread. */
 export function followProvidersWith(services: Observed, collect: () => Metric[]): void {
   useProviders(services, registered() ?? noProviders, collect);
 }
@@ -33,7 +33,7 @@ function registered(): Registry | undefined {
   return (globalThis as { [registryKey]?: Registry })[registryKey];
 }
 
-/** Otherwise a meter provider would keep the closed node in memory. */
+/** Called at closing, because a meter provider would keep the closed node in memory. */
 export function leaveProviders(services: Observed): void {
   useProviders(services, noProviders, () => []);
 }

@@ -1,5 +1,4 @@
-// Sums and maxima over the replicas of a node, in one pass. They stand in for series per partition, of which there would be
-// too many.
+// Sums and maxima over the replicas of a node, in one pass. The totals stand in for series per partition, of which there would be too many.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { isLeading, leaderNode } from '../../replica/replicas.ts';
@@ -13,7 +12,7 @@ type ReplicaState = 'leader' | 'follower' | 'leaderless' | 'stopped';
 
 export interface ReplicaTotals {
   readonly byState: Record<ReplicaState, number>;
-  /** By the reason for which they are kept. */
+  /** The stored entries, by the reason for which they are kept. */
   readonly logEntries: Map<string, number>;
   /** The most committed entries that a peer lacks in one partition that this node leads. */
   readonly lagEntries: Map<NodeId, number>;

@@ -10,7 +10,7 @@ import { usesOf } from '../../shared/memory/limits.ts';
 import type { Services } from '../state/context.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 
-/** Gathered once for all rows. */
+/** What is gathered once for all rows. */
 export interface Facts {
   readonly services: Services;
   readonly report: NodeReport;
@@ -22,7 +22,7 @@ export interface Facts {
 type Series = readonly [value: number | undefined, ...labelValues: string[]];
 
 interface Described extends Omit<Metric, 'points'> {
-  /** Besides `node.id`, which all have. */
+  /** The labels besides `node.id`, which every metric has. */
   readonly labels?: readonly string[];
 }
 
@@ -36,7 +36,7 @@ export interface HistogramRow extends Described {
   readonly duration: DurationName;
 }
 
-/** A server has this one before it has a node. */
+/** A server has this metric before it has a node. */
 export const findingsRow: ValueRow<Pick<Facts, 'findings'>> = {
   name: 'kommander.findings',
   kind: 'gauge',
@@ -188,13 +188,9 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{snapshot}',
     description: 'Snapshots under way, by direction: transmit or receive.',
     labels: ['direction'],
-    measure: ({
-      services: {
-        replicas: { snapshots },
-      },
-    }) => [
-      [snapshots.sends.size, 'transmit'],
-      [snapshots.receives.size, 'receive'],
+    measure: ({ services: { replicas } }) => [
+      [replicas.snapshots.sends.size, 'transmit'],
+      [replicas.snapshots.receives.size, 'receive'],
     ],
   },
   {
@@ -350,7 +346,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
   },
 ];
 
-/** @param usual they begin at 0, because `rate()` misses the step with which a series appears */
+/** @param usual these codes begin at 0, because `rate()` misses the step with which a series appears */
 function failuresOf({ failures }: CallCounts, usual: readonly ErrorCode[]): Series[] {
   const zeros = Object.fromEntries(usual.map((code) => [code, 0]));
   return labelled(Object.entries({ ...zeros, ...failures }));
@@ -361,13 +357,7 @@ function labelled(values: readonly (readonly [string, number])[]): Series[] {
 }
 
 /** @param side 0 for the use of each limit, 1 for its size */
-function memorySeries(
-  {
-    replicas: {
-      memory: { status },
-    },
-  }: Services,
-  side: 0 | 1,
-): Series[] {
+function memorySeries({ replicas }: Services, side: 0 | 1): Series[] {
+  const { status } = replicas.memory;
   return Object.entries(usesOf(status)).map(([limit, figures]) => [figures[side], limit]);
 }

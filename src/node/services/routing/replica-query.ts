@@ -27,15 +27,13 @@ export async function queryReplica(
   query: Uint8Array,
   options: QueryOptions,
 ): Promise<RoutedAnswer> {
-  const limits = checkedRead(services.replicas, options);
+  const { replicas } = services;
+  const limits = checkedRead(replicas, options);
   if (!(query instanceof Uint8Array)) throw badArgument('request', typeof query);
   if (!services.peers.replicaIds.has(nodeId)) throw badArgument('replica', nodeId);
   if (options.consistency !== 'local' || options.forward === false)
     throw badArgument('replica', "it needs consistency 'local' and forwarding");
-  const rangeVersion = routedVersion(
-    services.replicas,
-    partitionOf(services.replicas, partitionId).id,
-  );
+  const rangeVersion = routedVersion(replicas, partitionOf(replicas, partitionId).id);
   const request = { partitionId, rangeVersion, query: new Uint8Array(query) };
   const call = { topic: replicaQueryTopic, request, limits };
   return { partitionId, ...(await callPeer(services.peers, nodeId, call)) };

@@ -5,8 +5,12 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { retry, whenMisrouted, whenMoved } from '../../peers/retry.ts';
-import type { WriteArguments } from '../../replica/calls/arguments.ts';
-import { checkedKey, checkedRead, checkedWrite } from '../../replica/calls/arguments.ts';
+import {
+  checkedKey,
+  checkedRead,
+  checkedWrite,
+  type WriteArguments,
+} from '../../replica/calls/arguments.ts';
 import {
   isReadHere,
   isServedHere,
@@ -14,8 +18,13 @@ import {
   queryThere,
   writeThere,
 } from '../../replica/calls/remote.ts';
-import type { RoutedRead } from '../../replica/calls/requests.ts';
-import { queryHere, readAndUse, routedRead, writeHere } from '../../replica/calls/requests.ts';
+import {
+  queryHere,
+  type RoutedRead,
+  readAndUse,
+  routedRead,
+  writeHere,
+} from '../../replica/calls/requests.ts';
 import { checkRoom } from '../../replica/memory/admission.ts';
 import type { Write } from '../../replica/proposals/write.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
@@ -34,7 +43,7 @@ export function routeOf(services: Services, key: unknown): Route {
   return new KeyRoute(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));
 }
 
-/** A class, because an object with a getter of its own costs more than a read. Its functions work without it, too. */
+/** A class, because making an object with a getter of its own costs more than a read. The functions also work when they are detached. */
 class KeyRoute implements Route {
   readonly #owner: () => PartitionId;
   readonly replicate: Route['replicate'];
@@ -61,12 +70,13 @@ async function readWith<Result>(
   reader: (partitionId: PartitionId) => Result | Promise<Result>,
   options: ReadOptions | undefined,
 ): Promise<Result> {
+  const { replicas } = services;
   if (typeof reader !== 'function') throw badArgument('reader', reader);
-  const read = checkedRead(services.replicas, options);
+  const read = checkedRead(replicas, options);
   const attempt = (): Promise<Result> => {
-    const partition = partitionOf(services.replicas, owner());
-    const routed = routedRead(read, routedVersion(services.replicas, partition.id));
-    return readAndUse(services.replicas, partition, routed, () => reader(partition.id));
+    const partition = partitionOf(replicas, owner());
+    const routed = routedRead(read, routedVersion(replicas, partition.id));
+    return readAndUse(replicas, partition, routed, () => reader(partition.id));
   };
   return await retry(services.peers, read, whenMoved, attempt);
 }
@@ -76,12 +86,13 @@ async function replicate(
   hash: number,
   given: WriteArguments,
 ): Promise<RoutedCommit> {
+  const { replicas } = services;
   const probe = writeProbe(services);
   const owner = (): PartitionId => partitionOfHash(services.cluster.map.ranges, hash);
   let write: Write;
   try {
-    write = checkedWrite(services.replicas, ...given);
-    checkRoom(services.replicas, partitionOf(services.replicas, owner()), write);
+    write = checkedWrite(replicas, ...given);
+    checkRoom(replicas, partitionOf(replicas, owner()), write);
   } catch (error) {
     probe.fail(error);
     throw error;
@@ -90,15 +101,15 @@ async function replicate(
   if (write.once !== undefined)
     return await writeOnce(services, write, { partitionId: owner(), hash }, probe);
   const attempt = async (): Promise<RoutedCommit> => {
-    const partition = partitionOf(services.replicas, owner());
+    const partition = partitionOf(replicas, owner());
     write.trace?.routed(partition.id);
-    const submit =
-      !write.mayForward || isWrittenHere(services.replicas, partition) ? writeHere : writeThere;
+    const submit = !write.mayForward || isWrittenHere(replicas, partition) ? writeHere : writeThere;
+    const rangeVersion = routedVersion(replicas, partition.id);
     const { index, term, timestamp, result } = await submit(
-      services.replicas,
+      replicas,
       partition,
       write,
-      routedVersion(services.replicas, partition.id),
+      rangeVersion,
     );
     return { partitionId: partition.id, index, term, timestamp, result };
   };
@@ -113,27 +124,23 @@ export async function query(
   given: Uint8Array,
   options: ReadOptions | undefined,
 ): Promise<RoutedAnswer> {
+  const { replicas } = services;
   if (!(given instanceof Uint8Array)) throw badArgument('request', typeof given);
-  const read = checkedRead(services.replicas, options);
+  const read = checkedRead(replicas, options);
   const request = new Uint8Array(given);
   const attempt = async (): Promise<RoutedAnswer> => {
-    const partition = partitionOf(services.replicas, owner());
-    const isHere = !read.mayForward || isReadHere(services.replicas, partition);
+    const partition = partitionOf(replicas, owner());
+    const isHere = !read.mayForward || isReadHere(replicas, partition);
     const elsewhere = read.consistency === 'local' ? queryThereIfLed : queryThere;
     const submit = isHere ? queryHere : elsewhere;
-    const rangeVersion = routedVersion(services.replicas, partition.id);
-    const { index, term, answer } = await submit(
-      services.replicas,
-      partition,
-      routedRead(read, rangeVersion, read.mayForward),
-      request,
-    );
+    const routed = routedRead(read, routedVersion(replicas, partition.id), read.mayForward);
+    const { index, term, answer } = await submit(replicas, partition, routed, request);
     return { partitionId: partition.id, index, term, answer };
   };
   return await retry(services.peers, read, read.mayForward ? whenMisrouted : whenMoved, attempt);
 }
 
-/** A local query needs no other node: without a leader, a replica that lags answers it. */
+/** A local query must not depend on another node: without a leader, this node's lagging replica answers. */
 async function queryThereIfLed(
   replicas: Replicas,
   partition: Partition,

@@ -23,7 +23,7 @@ import type { Route } from '../../shared/api/routing.ts';
 import type { TypedPartition, TypedRoute } from '../../shared/api/typed.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 
-/** Not the host, which may be in another thread. */
+/** What a typed handle needs of its node. It gets no host, because the host may be in another thread. */
 export interface Owner {
   readonly node: KommanderNode;
   /** @throws UNKNOWN_PARTITION */
@@ -94,7 +94,7 @@ function typedCalls<State, Command, Result, Queries>(
   target: Target,
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
-  // Once is enough for a key too: a range passes only to partitions of the same machine.
+  // One check is enough for a key too: a range passes only to partitions of the same machine.
   // A merged partition has no machine any more. Its feed may still be served, and the other calls say where to go.
   const firstId = target.partitionId();
   const checkHeap = owner.isMerged(firstId)
@@ -134,7 +134,7 @@ function typedCalls<State, Command, Result, Queries>(
             restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
           );
         }, options);
-        // A restore has begun since the node admitted the read, which has waited for its end and must be admitted anew.
+        // If a restore began after the node had admitted the read, the read has waited for the restore, and must be admitted anew.
         if (restoring === undefined) return answer as never;
       }
     },
@@ -159,7 +159,7 @@ function instanceFor(
   );
 }
 
-/** A part of the state would change under the caller, and a change by the caller would reach only this replica. */
+/** Copies an answer. A part of the state would change in the caller's hands, and a change by the caller would reach only this replica. */
 function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): unknown {
   try {
     return copyOf(answer, checkHeap);

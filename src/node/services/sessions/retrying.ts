@@ -6,8 +6,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { checkUpgraded, mayBecomeAvailable, peerHas } from '../../peers/features.ts';
-import type { RetryPolicy } from '../../peers/retry.ts';
-import { retry } from '../../peers/retry.ts';
+import { type RetryPolicy, retry } from '../../peers/retry.ts';
 import { askHere, askThere } from '../../replica/calls/ledger-calls.ts';
 import { isWrittenHere, mayWriteThere } from '../../replica/calls/remote.ts';
 import type { Attempt } from '../../replica/ledger/submitting.ts';
@@ -23,7 +22,7 @@ import { unpackResults } from '../../shared/formats/results.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import type { Services } from '../state/context.ts';
 
-/** Where a request goes: to whoever owns the hash at each attempt, or else to the partition, while its range stays the same. */
+/** Where a request goes. With a hash, each attempt goes to the partition that owns the hash then. Without one, it goes to the partition, as long as its range stays the same. */
 export interface Destination {
   readonly partitionId: PartitionId;
   readonly hash: number | undefined;
@@ -136,7 +135,7 @@ function readyPartition(services: Services, { partitionId, hash }: Destination):
   return partition;
 }
 
-/** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
+/** A leader of this release checks for itself that all nodes know sessions. A leader of an earlier release could not say what is wrong. @throws UPGRADE_NEEDED */
 function checkUnderstood(services: Services, { ledger, leadership: { found } }: Partition): void {
   if (!isInUse(ledger) && (found === undefined || !peerHas(services.peers, found, 'sessions')))
     checkUpgraded(services.peers, 'sessions');

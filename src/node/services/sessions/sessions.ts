@@ -1,5 +1,5 @@
 // Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger keeps only its last one.
-// A caller names its session by an idempotency key; otherwise the node lends it one for the time of the call.
+// A caller names its session by an idempotency key; otherwise the write uses one of the node's own sessions for the time of the call.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -42,7 +42,7 @@ export async function writeOnce(
   try {
     return await probed(probe, writeIn(services, own, { write, to }));
   } catch (error) {
-    // Kept, the unused sessions of a refused burst would displace those that have their places in the ledger.
+    // If the unused sessions of a refused burst were kept, they would displace the sessions that have their places in the ledger.
     if (isKommanderError(error) && !error.mayHaveCommitted) mayHaveReceipt = own.sequence > 1;
     throw error;
   } finally {
@@ -52,7 +52,7 @@ export async function writeOnce(
   }
 }
 
-/** Each partition has its own, or every session would come to have a receipt in every partition. */
+/** Each partition has sessions of its own. Otherwise every session would come to have a receipt in every partition. */
 function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] {
   const partition = partitionOf(services.replicas, partitionId);
   const known = services.sessions.idle.get(partition);

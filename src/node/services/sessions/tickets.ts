@@ -5,8 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
 import { checkedRead } from '../../replica/calls/arguments.ts';
-import type { Addressed } from '../../replica/calls/remote.ts';
-import { addressed, isReadHere } from '../../replica/calls/remote.ts';
+import { type Addressed, addressed, isReadHere } from '../../replica/calls/remote.ts';
 import { readAndUse } from '../../replica/calls/requests.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { ticketDecided, unknownTicket } from '../../replica/ledger/ledger-errors.ts';
@@ -35,7 +34,7 @@ export function ticketMethods(services: Services): TicketMethods {
       await decide(services, { ticket, decision: 'rolledBack' }, options);
     },
     async tickets(partitionId, options) {
-      const limits = limitsOf(services.replicas, checkedOptions(options));
+      const limits = limitsOf(services, checkedOptions(options));
       return retry(services.peers, limits, whenMisrouted, () =>
         listTickets(services, partitionId, limits),
       );
@@ -55,7 +54,7 @@ async function decide(
   const checked = checkedOptions(options);
   checkOptionNames(services, checked);
   const to = homeOfTicket(ticket);
-  const limits = limitsOf(services.replicas, checked, retryingMs(services.replicas));
+  const limits = limitsOf(services, checked, retryingMs(services));
   const rangeVersion = routedVersion(services.replicas, to.partitionId);
   const request = { kind: 'decide', ticket, decision, ...noCommands } as const;
   const submission = new Submission(services, request, {
@@ -77,12 +76,13 @@ async function listTickets(
   partitionId: PartitionId,
   limits: WaitLimits,
 ): Promise<readonly OpenTicket[]> {
-  const partition = partitionOf(services.replicas, partitionId);
-  const rangeVersion = routedVersion(services.replicas, partitionId);
-  if (isReadHere(services.replicas, partition))
+  const { replicas } = services;
+  const partition = partitionOf(replicas, partitionId);
+  const rangeVersion = routedVersion(replicas, partitionId);
+  if (isReadHere(replicas, partition))
     return listHere(services, partition, { ...limits, rangeVersion, mayMove: true });
-  const request = { partitionId, rangeVersion, timeoutMs: restMs(services.replicas, limits) };
-  return callLeader(services.replicas, partition, { topic: ticketsTopic, request, limits }).catch(
+  const request = { partitionId, rangeVersion, timeoutMs: restMs(services, limits) };
+  return callLeader(replicas, partition, { topic: ticketsTopic, request, limits }).catch(
     throwWithoutEffect,
   );
 }
@@ -124,7 +124,7 @@ export const ticketsTopic: Topic<Addressed, readonly OpenTicket[], Services> = {
   ),
   answer: (services, { partitionId, rangeVersion, timeoutMs }) =>
     listHere(services, ledPartition(services.replicas, partitionId), {
-      ...limitsOf(services.replicas, { timeoutMs }),
+      ...limitsOf(services, { timeoutMs }),
       rangeVersion,
     }),
 };

@@ -1,4 +1,4 @@
-// What a node keeps for backups: its own, and those of peers that lack a replica which it has.
+// What a node keeps for its own backup, and for the backups of peers that lack a replica which this node has.
 
 import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -22,19 +22,19 @@ export interface CopyPiece {
   readonly end: number;
 }
 
-/** A state or log that stays on the disk of some node until it is released. */
+/** A state or log that stays on the disk of some node until it is freed. */
 export interface HeldCopy {
   readonly facts: CopyFacts;
   /** @param start 0, or the `end` of a piece */
   pieces(start: number): AsyncIterable<CopyPiece>;
   /** Must be called exactly once. */
-  release(): void;
+  free(): void;
 }
 
 /** A copy that this node holds for a peer. */
-export interface Loan {
-  /** Chosen by the peer. Later ones are higher. */
-  readonly loanId: number;
+export interface PeerHold {
+  /** The peer chooses the id. Later holds have higher ids. */
+  readonly holdId: number;
   readonly ended: AbortController;
   expiry: Timer | undefined;
   /** Undefined while the snapshot is being written. */
@@ -45,9 +45,9 @@ export interface Backups {
   /** A node makes one backup at a time. */
   isRunning: boolean;
   /** At most one per partition and peer. */
-  readonly loans: Map<`${PartitionId} ${NodeId}`, Loan>;
+  readonly peerHolds: Map<`${PartitionId} ${NodeId}`, PeerHold>;
 }
 
 export function newBackups(): Backups {
-  return { isRunning: false, loans: new Map() };
+  return { isRunning: false, peerHolds: new Map() };
 }

@@ -1,4 +1,4 @@
-// What a node remembers to tell a lasting trouble from a passing one. Nothing is kept for a partition that is idle.
+// What a node remembers to tell a lasting trouble from a brief one. Nothing is kept for a partition that is idle.
 // All times are on the monotonic clock.
 
 import type { NodeId } from '../../../ports/transport.ts';
@@ -8,7 +8,7 @@ import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 /** Measures how long one index takes to get where another one was. */
 export interface Delay {
   readonly targetIndex: LogIndex;
-  /** For this target so far, and for the one before it. */
+  /** The time waited for this target so far, and the time that the target before it took. */
   readonly waitedMs: number;
   readonly formerMs: number;
 }

@@ -1,5 +1,4 @@
-// What a node tells for the status of an upgrade: its version, and which of its replicas have caught up. A follower does not
-// know its lag, so it proves this by a linearizable read, which leaders of every release serve.
+// What a node tells for the status of an upgrade: its version, and which of its replicas have caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable read, which leaders of every release serve.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -27,9 +26,9 @@ export interface UpgradeReport {
   readonly replicas: readonly ReplicaReport[];
 }
 
-/** Above the partitions of any node. */
+/** More than the number of partitions of any node. */
 const replicasMax = 1_048_576;
-/** A member that is being readmitted has two. */
+/** A member that is being readmitted has two replica ids. */
 const replicaIds = list(whole, 2 * memberCountMax);
 
 /** The request is the time for the reads, in milliseconds. */
@@ -55,7 +54,7 @@ export const upgradeTopic: Topic<number, UpgradeReport, Services> = {
     ),
   }),
   async answer(services, timeoutMs) {
-    const limits = limitsOf(services.replicas, { timeoutMs });
+    const limits = limitsOf(services, { timeoutMs });
     const held = [...services.replicas.partitions.values()].filter(hasReplica);
     const replicas = await Promise.all(held.map((each) => reportReplica(services, each, limits)));
     const { retired, splitSources } = services.replicas.ranges;
@@ -100,7 +99,7 @@ async function provesCurrent(
     isDiskFull(services.replicas)
   )
     return false;
-  // It has its leader's whole log, and a read would wake it.
+  // A sleeping replica has its leader's whole log, and a read would wake it.
   if (partition.quiet.sleep !== undefined) return true;
   try {
     await waited<ReadResult>(limits, (wait) => submitRead(services.replicas, partition, wait));

@@ -9,9 +9,9 @@ import type { RestartVerdict } from '../../shared/api/upgrade.ts';
 /** What a replica says about itself. */
 export interface ReplicaReport extends VoterSets {
   readonly partitionId: PartitionId;
-  /** Of the entry that named these voters. */
+  /** The index of the entry that named these voters. */
   readonly confIndex: LogIndex;
-  /** It has what was committed when it was asked, and can store more. */
+  /** The replica has everything that was committed when it was asked, and can store more. */
   readonly isCurrent: boolean;
   /** From a leader: the replicas that have stored that much. */
   readonly matched: readonly ReplicaId[] | undefined;
@@ -20,7 +20,7 @@ export interface ReplicaReport extends VoterSets {
 /** What is known about the replicas of a partition. */
 export interface Group {
   readonly partitionId: PartitionId;
-  /** Undefined if nobody has told them. */
+  /** Undefined if no node has named the voters. */
   members: VoterSets | undefined;
   readonly reports: Map<ReplicaId, ReplicaReport>;
 }
@@ -28,9 +28,9 @@ export interface Group {
 export interface Member {
   readonly nodeId: NodeId;
   readonly replicaId: ReplicaId;
-  /** `connected`: its release gives no reports. */
+  /** `connected` is for a member whose release gives no reports. */
   readonly contact: 'reported' | 'connected' | 'none';
-  /** The peers with which it reports no contact. */
+  /** The peers with which the member reports no contact. */
   readonly unreached?: readonly NodeId[] | undefined;
 }
 
@@ -71,7 +71,7 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
   return votersOutgoing.length === 0 ? voters : [...new Set([...voters, ...votersOutgoing])];
 }
 
-/** Whether one of them reaches a majority. All may be current through the node that is about to stop. */
+/** Whether one of these members reaches a majority of the voters. They may all be current only through the node that is about to stop. */
 function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   const isCut = (one: Member, other: Member): boolean =>
     one.unreached?.includes(other.nodeId) === true;

@@ -1,4 +1,4 @@
-// Collects the status of an upgrade from all members. Those of earlier releases give no reports: they are judged by their
+// Collects the status of an upgrade from all members. Members of earlier releases give no reports: they are judged by their
 // connections, and by what leaders say about them.
 
 import { isKommanderError } from '../../../base/errors.ts';
@@ -38,15 +38,15 @@ import { type Group, judgeRestart, type Member } from './restart.ts';
 type Asked = Member & { readonly report: UpgradeReport | undefined };
 
 /** Leaders that are asked for their voters at a time. */
-const questionsMax = 64;
+const searchesMax = 64;
 
 /** See `UpgradeMethods`. */
 export async function upgradeStatus(
   services: Services,
   options?: WaitOptions,
 ): Promise<UpgradeStatus> {
-  checkOpen(services.replicas);
-  const limits = limitsOf(services.replicas, checkedOptions(options));
+  checkOpen(services);
+  const limits = limitsOf(services, checkedOptions(options));
   const asked = await Promise.all(
     [...services.peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
       const report = await askReport(services, nodeId, limits);
@@ -56,7 +56,7 @@ export async function upgradeStatus(
   );
   const groups = groupsOf(partitionIdsOf(services.cluster.map), asked);
   await askUnreported(services, groups, limits);
-  checkOpen(services.replicas);
+  checkOpen(services);
   if (asked.some(({ report }) => report?.hasLedger)) noteLedgerUsed(services.peers);
   const members = new Map(asked.map((each) => [each.replicaId, each]));
   return {
@@ -69,7 +69,7 @@ export async function upgradeStatus(
   };
 }
 
-/** Takes half of the time, and gives half of that to the node's reads. */
+/** Takes half of the remaining time. The asked node gets a quarter for its reads. */
 async function askReport(
   services: Services,
   nodeId: NodeId,
@@ -116,19 +116,15 @@ async function askUnreported(
   const unreported = groups.filter(({ members }) => members === undefined);
   const ask = async (group: Group): Promise<void> => {
     const partition = partitionOf(services.replicas, group.partitionId);
-    const found = await findMembers(
-      { control: services.control, limits, isChanging: false },
-      partition,
-    );
+    const operation = { control: services.control, limits, isChanging: false };
+    const found = await findMembers(operation, partition);
     // The answer names neither outgoing voters nor lost replicas.
     if (found.isJoint || found.readmitting.length > 0) return;
     const voters = found.voters.flatMap((nodeId) => services.peers.replicaIds.get(nodeId) ?? []);
     group.members = { voters, votersOutgoing: [] };
   };
   while (unreported.length > 0 && nowMs(services) < limits.deadlineMs)
-    await Promise.all(
-      unreported.splice(0, questionsMax).map((each) => ask(each).catch(unanswered)),
-    );
+    await Promise.all(unreported.splice(0, searchesMax).map((each) => ask(each).catch(unanswered)));
 }
 
 function shownRelease(
@@ -146,12 +142,13 @@ function shownRelease(
 }
 
 function featureStatus(services: Services, name: FeatureName): FeatureStatus {
+  const { peers } = services;
   const { title, generation, stored } = features[name];
-  const isUsed = stored?.isUsed?.(services.peers) === true;
-  const heldBackBy = obstaclesOf(services.peers, name).filter(
+  const isUsed = stored?.isUsed?.(peers) === true;
+  const heldBackBy = obstaclesOf(peers, name).filter(
     ({ reason }) => !isUsed || reason !== 'unheard',
   );
-  const unused = isAvailable(services.peers, name) ? 'available' : 'heldBack';
+  const unused = isAvailable(peers, name) ? 'available' : 'heldBack';
   const state = isUsed ? 'inUse' : unused;
   const endsWayBack = stored?.isSetAtGenesis ? state === 'inUse' : stored?.isUsed !== undefined;
   return { name, title, generation, endsWayBack, state, heldBackBy };
