@@ -8,6 +8,7 @@ import { seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
+import { rejectForgetful } from './control/gossip/receiving.ts';
 import { encodeStarts, nextStart, storedStarts } from './control/gossip/starts.ts';
 import type { FirstState } from './control/joining/first-state.ts';
 import { storedPartitions } from './control/joining/first-state.ts';
@@ -17,8 +18,7 @@ import { applySystemEntry, proposeGenesis } from './control/system-machine.ts';
 import { controlTopics } from './control/topics.ts';
 import { failNode, refuseNode } from './failing.ts';
 import type { Host } from './host.ts';
-import type { CoreTrace } from './opening-partitions.ts';
-import { openAdded, openStored } from './opening-partitions.ts';
+import { machineFor } from './machines.ts';
 import { answerTopics, failUnsentCalls } from './peers/calls.ts';
 import type { Peers } from './peers/context.ts';
 import { newPeers } from './peers/context.ts';
@@ -27,11 +27,12 @@ import { releasesMetadata, storedReleases } from './peers/releases.ts';
 import type { Presence } from './presence.ts';
 import { stopPartition } from './replica/failure.ts';
 import { handleDurable } from './replica/loop/durable.ts';
+import { openAdded, openStored } from './replica/loop/opening.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';
 import { noteRetired } from './replica/ranges/dropping.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
-import type { Replicas } from './replica/state/context.ts';
+import type { CoreTrace, Replicas } from './replica/state/context.ts';
 import { newReplicas } from './replica/state/context.ts';
 import { storedPromises } from './replica/state/reads.ts';
 import { partitionWrite, storeMeta } from './replica/storage/queue.ts';
@@ -140,12 +141,15 @@ export async function buildHost(
     wal,
     promises: storedPromises(settings.clock, contents.meta),
     loop: {
+      openPartition: (partition) => openAdded(replicas, partition),
       runTurn: () => runTurn(replicas),
       handleDurable: (request) => handleDurable(replicas, request),
       stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
     },
     owner: {
-      openPartition: (partition) => openAdded(host, partition, trace),
+      machineFor: (partitionId) => machineFor(host, partitionId),
+      onLostLog: (peer) => rejectForgetful(control, peer),
+      trace,
       applySystemEntry: (partition, entry, type) =>
         applySystemEntry(control, partition, entry, type),
       onTermBegun: (partition) => proposeGenesis(control, partition),
@@ -174,7 +178,7 @@ export async function buildHost(
   answerTopics(peers, replicas, replicaTopics);
   answerTopics(peers, control, controlTopics);
   answerTopics(peers, services, serviceTopics);
-  for (const { partition } of stored) openStored(host, partition, trace);
+  for (const { partition } of stored) openStored(replicas, partition);
   noteRetired(host.replicas);
   return host;
 }

@@ -8,9 +8,7 @@ import { failCalls } from './peers/calls.ts';
 import { endPauses } from './peers/retry.ts';
 import { failCallers } from './replica/failure.ts';
 import { handLeadershipOver, until } from './replica/leadership/handing-over.ts';
-import { endSnapshotReceives } from './replica/snapshots/receiving.ts';
-import { endSnapshotSends } from './replica/snapshots/sending.ts';
-import { endSnapshotServes } from './replica/snapshots/serving.ts';
+import { endSnapshots } from './replica/loop/closing.ts';
 import { isApplierBusy } from './replica/state/apply.ts';
 import type { Partition } from './replica/state/partition.ts';
 import { drainWriter, dropQueuedRequests } from './replica/storage/writer.ts';
@@ -50,7 +48,7 @@ async function close(host: Host): Promise<void> {
     drainMsMax,
     () => !partitions().some((partition) => isApplierBusy(partition.applying)),
   );
-  await within(host, endSnapshots(host));
+  await within(host, endSnapshots(host.replicas));
   await within(host, drainWriter(host.replicas));
   host.stopTimer();
   leaveProviders(host.services);
@@ -71,17 +69,6 @@ async function close(host: Host): Promise<void> {
   enterState(host.node, 'closed');
   dropQueuedRequests(host.replicas);
   await closeAdapters(host);
-}
-
-/** Ends transfers, which resume after the next start, and abandons unfinished snapshots. */
-async function endSnapshots(host: Host): Promise<void> {
-  endSnapshotSends(host.replicas);
-  endSnapshotServes(host.replicas);
-  const receiving = [...host.replicas.snapshots.receives.values()].map(
-    ({ snapshots }) => snapshots.receiving,
-  );
-  endSnapshotReceives(host.replicas);
-  await Promise.allSettled([...host.replicas.snapshots.work, ...receiving]);
 }
 
 /** Closes discovery, transport and store, even if one of them fails. @throws the first error */

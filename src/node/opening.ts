@@ -10,12 +10,13 @@ import { nodeCalls } from './calls.ts';
 import { checkJoinOption } from './control/gossip/lookups.ts';
 import { firstStateOf } from './control/joining/first-state.ts';
 import type { Host } from './host.ts';
-import { type CoreTrace, stopReplica } from './opening-partitions.ts';
 import { checkOwnStores } from './own-stores.ts';
 import { ownReplicaId } from './peers/members.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
-import { restoreAll } from './replaying.ts';
+import { stopReplica } from './replica/loop/opening.ts';
+import { restoreAll } from './replica/loop/replaying.ts';
 import { measureMemory } from './replica/memory/measuring.ts';
+import type { CoreTrace } from './replica/state/context.ts';
 import { followProviders } from './services/metrics/open-telemetry.ts';
 import { guardedTransport, guardedWal } from './shared/adapters.ts';
 import type { KommanderNode } from './shared/api/node.ts';
@@ -52,7 +53,7 @@ export async function openHost(
   try {
     const contents = await options.wal.open({
       damaged(partitionId, error) {
-        if (built !== undefined) stopReplica(built, partitionId, error);
+        if (built !== undefined) stopReplica(built.replicas, partitionId, error);
         else damages.push([partitionId, error]);
       },
       cut: (end) => settings.logger({ level: 'warn', name: 'log-end-cut', fields: { ...end } }),
@@ -68,8 +69,8 @@ export async function openHost(
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
     onBuilt?.(host);
-    for (const damage of damages) stopReplica(host, ...damage);
-    await restoreAll(host);
+    for (const damage of damages) stopReplica(host.replicas, ...damage);
+    await restoreAll(host.replicas);
     checkOwnStores(host);
     measureMemory(host.replicas, true);
     opened.add(options.transport);

@@ -46,3 +46,12 @@ export function countSilence(peers: Peers): void {
   for (const peer of peers.table.values())
     peer.silentTicks = hasContact(peers, peer.nodeId) ? 0 : peer.silentTicks + 1;
 }
+
+/**
+ * Whether a peer may know that this node's directory is an older copy, and has sent no gossip since this start. The two nodes
+ * exchange no votes until it has. A peer without a known start may be of generation 1, which neither keeps starts nor answers.
+ */
+export function isUnheard({ table, cluster: { roster } }: Peers, nodeId: NodeId): boolean {
+  const peer = table.get(nodeId);
+  return peer?.told === undefined && (peer?.start !== undefined || roster.version > 0);
+}

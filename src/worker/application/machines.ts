@@ -3,7 +3,7 @@
 import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
-import { applicationMachine } from '../../node/opening-partitions.ts';
+import { applicationMachine } from '../../node/machines.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
 import type { EventHub } from '../../node/shared/events.ts';

@@ -4,6 +4,7 @@
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { isUnheard } from '../../peers/contact.ts';
 import { peerHas } from '../../peers/features.ts';
 import { toldRelease } from '../../peers/releases.ts';
 import type { Peer } from '../../peers/table.ts';
@@ -59,19 +60,12 @@ export function repeatGossip(control: Control): void {
   // To commit a move, this node needs answers from peers, which must know of the move to send them.
   const hasMoved = isRound && afterMove(control, cluster.roster) !== undefined;
   for (const peer of connectedPeers(peers)) {
-    const isAsked = isRound ? isBehind(control, peer, hasMoved) : isUnheard(control, peer.nodeId);
+    const isAsked = isRound
+      ? isBehind(control, peer, hasMoved)
+      : isUnheard(control.peers, peer.nodeId);
     if (isAsked) sendGossip(control, peer.nodeId, { wantsAnswer: true });
     else if (witnesses.includes(peer)) sendGossip(control, peer.nodeId);
   }
-}
-
-/**
- * Whether a peer may know that this node's directory is an older copy, and has sent no gossip since this start. The two nodes
- * exchange no votes until it has. A peer without a known start may be of generation 1, which neither keeps starts nor answers.
- */
-export function isUnheard({ peers, cluster: { roster } }: Control, nodeId: NodeId): boolean {
-  const peer = peers.table.get(nodeId);
-  return peer?.told === undefined && (peer?.start !== undefined || roster.version > 0);
 }
 
 /** Whether a peer may lack this node's roster, map or endpoint. */

@@ -20,7 +20,7 @@ export function addPartition(
   const isFirst = [...members.voters, ...members.learners].includes(ownReplicaId(replicas.peers));
   const index = isFirst ? storedIndex(gapsOf(replicas.cluster.genesis.gaps, partitionId), 0) : 0;
   const stored = newStoredPartition(partitionId, members, index);
-  const partition = replicas.owner.openPartition(stored);
+  const partition = replicas.loop.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
   // The machine's store may have outlived an earlier data directory, so its index must be known first.
   if (partition.machine?.appliedIndex !== undefined)

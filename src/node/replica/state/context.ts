@@ -1,6 +1,9 @@
 // The replicas of a node: its partitions, and what each part of this layer keeps for all of them.
 
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
+import type { TraceEvent } from '../../../raft/trace.ts';
 import type { Entry } from '../../../raft/types.ts';
 import type { Peers } from '../../peers/context.ts';
 import { nowMs, type Shared } from '../../shared/context.ts';
@@ -26,8 +29,11 @@ import { newTurns, type Turns } from './turns.ts';
 
 /** All that the replicas ask of the layers above them. */
 export interface ReplicaOwner {
-  /** Opens a partition with its state machine while the node runs. */
-  readonly openPartition: (stored: StoredPartition) => Partition;
+  /** Creates the state machine of a partition, if it has one. @throws INVALID_OPTION */
+  readonly machineFor: (partitionId: PartitionId) => StateMachine | undefined;
+  /** A peer lacks entries that it has acknowledged. */
+  readonly onLostLog: (peer: NodeId) => void;
+  readonly trace: CoreTrace | undefined;
   /** Applies an entry that changes the roster or the map. @returns its result for the proposer */
   readonly applySystemEntry: (partition: Partition, entry: Entry, type: string) => unknown;
   /** The first entry of a leader was applied. */
@@ -40,6 +46,8 @@ export interface ReplicaOwner {
 
 /** The calls that go upwards within this layer. Only `turns.ts`, `storage/` and `reads/` make them. */
 export interface Loop {
+  /** Opens a partition with its state machine while the node runs. */
+  readonly openPartition: (stored: StoredPartition) => Partition;
   /** Runs a turn now. */
   readonly runTurn: () => void;
   /** Continues what has waited for a storage request. */
@@ -105,3 +113,6 @@ export function newReplicas(
     crashReports: { count: 0 },
   };
 }
+
+/** Receives the trace events of the cores. */
+export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;

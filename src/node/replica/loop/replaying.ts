@@ -1,25 +1,25 @@
 // Brings the state machines of a starting node up to date with its store: first the snapshots, then
 // the committed entries.
 
-import { isKommanderError } from '../base/errors.ts';
-import type { PartitionId } from '../ports/wal.ts';
-import { shrink } from '../raft/raft.ts';
-import type { Host } from './host.ts';
-import { holdApplying } from './replica/apply/stages.ts';
-import { isCrowded } from './replica/replicas.ts';
-import { restoreBase } from './replica/snapshots/restoring.ts';
-import { openSnapshots } from './replica/snapshots/stored.ts';
-import type { Partition } from './replica/state/partition.ts';
-import { markDirty } from './replica/turns.ts';
-import { isBorrowed, type SnapshotDescriptor } from './shared/formats/snapshot-descriptor.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { shrink } from '../../../raft/raft.ts';
+import { isBorrowed, type SnapshotDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+import { holdApplying } from '../apply/stages.ts';
+import { isCrowded } from '../replicas.ts';
+import { restoreBase } from '../snapshots/restoring.ts';
+import { openSnapshots } from '../snapshots/stored.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
 
 /** How many partitions read their first entries together. One by one, they would mostly wait. */
 const readAheadCount = 64;
 
 /** Restores every state machine from its snapshot and the committed entries after it. */
-export async function restoreAll(host: Host): Promise<void> {
-  await openSnapshots(host.replicas);
-  const bases = [...host.replicas.partitions.values()].map(
+export async function restoreAll(replicas: Replicas): Promise<void> {
+  await openSnapshots(replicas);
+  const bases = [...replicas.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
   // A partition that gets its state from a split must wait, because the split may be applied long
@@ -27,26 +27,26 @@ export async function restoreAll(host: Host): Promise<void> {
   const endHolds = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
     const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
-    void holdApplying(host.replicas, each, 'awaitingSplit', begun);
+    void holdApplying(replicas, each, 'awaitingSplit', begun);
   }
   const unbegun = new Map(bases);
   const unended = new Set(unbegun.keys());
   const begin = async (partition: Partition): Promise<void> => {
     const descriptor = unbegun.get(partition);
     if (!unbegun.delete(partition)) return;
-    await beginRestore(host, [partition, descriptor]);
+    await beginRestore(replicas, [partition, descriptor]);
     endHolds.get(partition)?.();
   };
   const restore = async (partition: Partition): Promise<void> => {
     await begin(partition);
-    if (unended.delete(partition)) await endRestore(host, partition);
+    if (unended.delete(partition)) await endRestore(replicas, partition);
   };
-  host.node.isReplaying = true;
-  host.replicas.ranges.restoreNow = restore;
+  replicas.node.isReplaying = true;
+  replicas.ranges.restoreNow = restore;
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
-    const early = isCrowded(host.replicas) ? group.filter(isSmall) : [];
-    if (isCrowded(host.replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
+    const early = isCrowded(replicas) ? group.filter(isSmall) : [];
+    if (isCrowded(replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
     const restoring = early.map(([each]) => begin(each));
     // All restores end before a failure is reported.
     await Promise.allSettled(restoring);
@@ -54,8 +54,8 @@ export async function restoreAll(host: Host): Promise<void> {
     // Partitions apply their entries in order, since a split gives a later partition its state.
     for (const [each] of group) await restore(each);
   }
-  host.replicas.ranges.restoreNow = undefined;
-  host.node.isReplaying = false;
+  replicas.ranges.restoreNow = undefined;
+  replicas.node.isReplaying = false;
 }
 
 /** A partition, and the base that it had in the store. */
@@ -70,18 +70,19 @@ function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
   return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
 }
 
-async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Promise<void> {
-  host.events.emit('restoreStarted', { partitionId: partition.id });
+async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBase): Promise<void> {
+  replicas.events.emit('restoreStarted', { partitionId: partition.id });
   // A replayed split has just given this partition a state, and restores that state itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
-  if (!isSeeded) await restoreBase(host.replicas, partition, partition.storage.durableBase);
+  if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
 }
 
-async function endRestore(host: Host, partition: Partition): Promise<void> {
+async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {
   const { isRestored, lastApplied } = partition.applying;
-  if (isRestored) host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
-  else await restored(host, partition);
-  if (!isCrowded(host.replicas)) return;
+  if (isRestored)
+    replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
+  else await restored(replicas, partition);
+  if (!isCrowded(replicas)) return;
   partition.pages.clear();
   shrink(partition.raft);
 }
@@ -91,7 +92,7 @@ function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
 }
 
 /** Restores one partition at a time, which reads the store sequentially and limits the memory. */
-function restored(host: Host, partition: Partition): Promise<void> {
+function restored(replicas: Replicas, partition: Partition): Promise<void> {
   // The replica has stopped while other partitions were being restored.
   if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
   return new Promise((resolve, reject) => {
@@ -102,13 +103,13 @@ function restored(host: Host, partition: Partition): Promise<void> {
       if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
     };
     const settle = (end: () => void): void => {
-      host.events.off('restoreFinished', finished);
-      host.events.off('replicationError', failed);
+      replicas.events.off('restoreFinished', finished);
+      replicas.events.off('replicationError', failed);
       end();
     };
-    host.events.on('restoreFinished', finished);
-    host.events.on('replicationError', failed);
-    markDirty(host.replicas, partition);
+    replicas.events.on('restoreFinished', finished);
+    replicas.events.on('replicationError', failed);
+    markDirty(replicas, partition);
   });
 }
 

@@ -1,0 +1,114 @@
+// Gives an item of a peer's frame to the part of the replica that handles it.
+
+import type { FrameItem, NodeId } from '../../../ports/transport.ts';
+import type { PeerMessage } from '../../../raft/types.ts';
+import { isUnheard } from '../../peers/contact.ts';
+import { noteLeaderPosition } from '../lag/lagging.ts';
+import { showsLostLog } from '../membership/denials.ts';
+import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
+import { screenAppend } from '../ranges/screening.ts';
+import { breaksPromise } from '../reads/promises.ts';
+import {
+  beginSnapshotReceive,
+  endSnapshotReceive,
+  handleSnapshotPiece,
+} from '../snapshots/receiving.ts';
+import { handleSnapshotProgress } from '../snapshots/sending.ts';
+import { handleSnapshotPieceRequest } from '../snapshots/serving.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { isDiskFull, isQueueFull } from '../storage/queue.ts';
+import { tryOutbid } from '../ticks/campaigns.ts';
+import { noteCandidate } from '../ticks/sleeping.ts';
+import { markIfWorking, stepPartition } from '../turns.ts';
+
+export function receiveForPartition(
+  replicas: Replicas,
+  from: NodeId,
+  item: Extract<FrameItem, { partitionId: number }>,
+): void {
+  const partition = replicas.partitions.get(item.partitionId);
+  if (partition === undefined) {
+    if (item.kind === 'propose') refuseStray(replicas, from, item);
+    return;
+  }
+  // A stopped replica ignores its messages, but callers still get their responses.
+  const isForReplica = item.kind !== 'propose' && item.kind !== 'proposeResponse';
+  if (isForReplica && partition.stopped !== undefined) {
+    endSnapshotReceive(partition);
+    return;
+  }
+  switch (item.kind) {
+    case 'raft':
+      receiveMessage(replicas, partition, from, item);
+      break;
+    case 'propose':
+      handlePropose(replicas, partition, from, item);
+      break;
+    case 'proposeResponse':
+      handleProposeResponse(replicas, partition, item);
+      break;
+    case 'snapshotPiece':
+      handleSnapshotPiece(replicas, partition, item);
+      break;
+    case 'snapshotPieceRequest':
+      handleSnapshotPieceRequest(replicas, partition, from, item);
+      break;
+    case 'snapshotProgress':
+      handleSnapshotProgress(replicas, partition, from, item);
+      break;
+  }
+}
+
+function receiveMessage(
+  replicas: Replicas,
+  partition: Partition,
+  from: NodeId,
+  item: Extract<FrameItem, { kind: 'raft' }>,
+): void {
+  const { message } = item;
+  const isAddressed =
+    message.to === partition.raft.id && message.from === replicas.peers.replicaIds.get(from);
+  // A peer may send messages only for its own replica.
+  if (!isAddressed) return;
+  noteLeaderPosition(replicas, partition, message);
+  if (!canTake(replicas, partition, message)) return;
+  const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
+  if (isVote && isUnheard(replicas.peers, from)) return;
+  if (isVote && breaksPromise(replicas, partition, message)) return;
+  // The core answers the announcement of a deposed leader; the current leader's transfer continues.
+  if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
+    beginSnapshotReceive(replicas, partition, from, message);
+    return;
+  }
+  if (message.type === 'requestVote') {
+    noteCandidate(replicas, partition, message.from);
+    if (tryOutbid(replicas, partition, message)) return;
+  }
+  if (showsLostLog(replicas, partition, from, message)) replicas.owner.onLostLog(from);
+  const taken =
+    message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;
+  if (taken !== undefined) stepPartition(replicas, partition, taken);
+  markIfWorking(replicas, partition);
+}
+
+/** Whether the store has room for what the message would write. Raft repeats dropped messages. */
+function canTake(replicas: Replicas, partition: Partition, message: PeerMessage): boolean {
+  if (isQueueFull(replicas, partition)) return false;
+  return !isDiskFull(replicas) || !needsStorage(message);
+}
+
+/**
+ * Entries, snapshots and votes must become durable. Heartbeats and reads pass on a full disk.
+ */
+function needsStorage({ type }: PeerMessage): boolean {
+  switch (type) {
+    case 'appendEntries':
+    case 'installSnapshot':
+    case 'requestVote':
+    case 'timeoutNow':
+      return true;
+    default:
+      return false;
+  }
+}

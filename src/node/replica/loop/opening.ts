@@ -1,0 +1,148 @@
+// Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
+
+import { invalidOption } from '../../../base/errors.ts';
+import { seededRandom } from '../../../base/random.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
+import type { LogStorage } from '../../../raft/log.ts';
+import { storageReady } from '../../../raft/raft.ts';
+import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../../../raft/types.ts';
+import { ownReplicaId } from '../../peers/members.ts';
+import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
+import { machineFailed } from '../ranges/range-machine.ts';
+import { isCrowded, registerPartition } from '../replicas.ts';
+import { seeksLongerLog } from '../snapshots/longer-logs.ts';
+import { wantSnapshot } from '../snapshots/snapshots.ts';
+import { baseDescriptor } from '../snapshots/stored.ts';
+import type { Replicas } from '../state/context.ts';
+import { LogPages, type PageSource } from '../state/log-pages.ts';
+import { openPartition, type Partition, snapshotOf } from '../state/partition.ts';
+import { guard, markDirty } from '../turns.ts';
+
+/** Opens a partition of the store. @throws INVALID_OPTION, and what the option `stateMachine` throws */
+export function openStored(replicas: Replicas, stored: StoredPartition): Partition {
+  const partition = openOne(replicas, stored, replicas.owner.machineFor(stored.partitionId));
+  registerPartition(replicas, partition);
+  return partition;
+}
+
+/** Opens a new partition. If the application gives it no state machine, only this replica stops. */
+export function openAdded(replicas: Replicas, stored: StoredPartition): Partition {
+  try {
+    return openStored(replicas, stored);
+  } catch (cause) {
+    const partition = openOne(replicas, stored, undefined);
+    registerPartition(replicas, partition);
+    replicas.loop.stopPartition(partition, machineFailed(partition, 'could not be created', cause));
+    return partition;
+  }
+}
+
+function openOne(
+  replicas: Replicas,
+  stored: StoredPartition,
+  machine: StateMachine | undefined,
+): Partition {
+  const { partitionId, base } = stored;
+  const { trace } = replicas.owner;
+  const gaps = gapsOf(replicas.cluster.genesis.gaps, partitionId);
+  const baseIndex = originalIndex(gaps, base.index);
+  if (machine !== undefined && baseIndex > 0 && baseDescriptor(partitionId, base) === undefined) {
+    throw invalidOption(
+      'stateMachine',
+      `returned a state machine for partition ${partitionId}, but its log was written without one and starts after entry ${baseIndex}: the earlier entries are lost`,
+    );
+  }
+  return openPartition({
+    stored,
+    descriptor: baseDescriptor(partitionId, stored.base),
+    gaps,
+    replicaId: ownReplicaId(replicas.peers),
+    settings: replicas.settings,
+    log: new StoredLog(replicas, partitionId),
+    machine,
+    partitionCount: replicas.cluster.map.entries.size + 1,
+    firstReadContext: replicas.node.nextRequestId,
+    // A generator takes 300 bytes.
+    random: isCrowded(replicas)
+      ? replicas.random
+      : seededRandom(replicas.random.below(0x7fff_ffff)),
+    trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
+  });
+}
+
+/** A partition's stored log, as its core sees it. A class, because closures would take ten times the memory. */
+class StoredLog implements LogStorage, PageSource {
+  readonly #replicas: Replicas;
+  readonly #partitionId: PartitionId;
+  readonly wal: Wal;
+  readonly pages: LogPages;
+
+  constructor(replicas: Replicas, partitionId: PartitionId) {
+    this.#replicas = replicas;
+    this.#partitionId = partitionId;
+    this.wal = replicas.wal;
+    this.pages = new LogPages(this, partitionId);
+  }
+
+  entries(fromIndex: LogIndex, endIndex: LogIndex, bytesMax: number): readonly Entry[] | undefined {
+    return this.pages.entries(fromIndex, endIndex, bytesMax);
+  }
+
+  snapshot(): Snapshot | undefined {
+    const partition = this.#replicas.partitions.get(this.#partitionId);
+    if (partition === undefined || seeksLongerLog(this.#replicas, partition)) return undefined;
+    const beginning = beginningOf(this.#replicas, partition);
+    if (beginning !== undefined) return beginning;
+    if (partition.snapshots.latest === undefined) wantSnapshot(this.#replicas, partition, 'peer');
+    return partition.snapshots.latest;
+  }
+
+  loaded(): void {
+    withPartition(this.#replicas, this.#partitionId, ({ raft }) => storageReady(raft));
+  }
+
+  failed(error: unknown): void {
+    stopReplica(this.#replicas, this.#partitionId, error);
+  }
+}
+
+/**
+ * For a whole log that a gap has moved up, and that no state can stand in for: the snapshot without a state which tells a
+ * new replica where the entries begin.
+ */
+function beginningOf(
+  replicas: Replicas,
+  { id, machine, gaps, raft }: Partition,
+): Snapshot | undefined {
+  const { compactedIndex: index, compactedTerm: term } = raft.log;
+  if (machine?.snapshot !== undefined || originalIndex(gaps, index) !== 0) return undefined;
+  const origin = replicas.cluster.map.entries.get(id)?.origin;
+  const { voters, learners } =
+    origin?.kind === 'created'
+      ? origin
+      : {
+          voters: replicas.cluster.genesis.record.members.map(({ replicaId }) => replicaId),
+          learners: [],
+        };
+  const confState = { ...emptyConfState, voters, learners };
+  return snapshotOf({ index, term, confState, data: undefined });
+}
+
+/** Stops a replica whose stored log cannot be read. */
+export function stopReplica(replicas: Replicas, partitionId: PartitionId, error: unknown): void {
+  withPartition(replicas, partitionId, (partition) =>
+    replicas.loop.stopPartition(partition, error),
+  );
+}
+
+function withPartition(
+  replicas: Replicas,
+  partitionId: PartitionId,
+  call: (partition: Partition) => void,
+): void {
+  const partition = replicas.partitions.get(partitionId);
+  if (partition === undefined) return;
+  guard(replicas, partition, () => call(partition));
+  markDirty(replicas, partition);
+}
