@@ -553,3 +553,9 @@ export function invalidOption(option: string, what: string): KommanderError {
     details: { option },
   });
 }
+
+/** The error for a call or request that its caller has to correct. */
+export function invalidArgument(name: string, message: string, cause?: unknown): KommanderError {
+  const details = { argument: name };
+  return new KommanderError(message, { code: 'INVALID_ARGUMENT', details, cause });
+}

@@ -143,8 +143,3 @@ export function errorFields(error: KommanderError): HttpErrorBody {
     details: error.details,
   };
 }
-
-/** A request that the client has to change. */
-export function badArgument(argument: string, message: string): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_ARGUMENT', details: { argument } });
-}

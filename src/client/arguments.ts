@@ -1,7 +1,6 @@
 // Checks of what callers give the client. Limits of the store are left to the server; this file checks only what would not reach the server as it was meant, such as a misspelt condition.
 
-import { invalidOption } from '../base/errors.ts';
-import { badArgument } from '../base/http-errors.ts';
+import { invalidArgument, invalidOption } from '../base/errors.ts';
 import {
   aFlag,
   aFunction,
@@ -74,7 +73,7 @@ export const writeRules: OptionTable<WriteOptions> = {
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */
 export function checkOptions(options: object, table: Readonly<Record<string, OptionRow>>): void {
   if (typeof options !== 'object' || options === null)
-    throw badArgument('options', 'the options must be an object');
+    throw invalidArgument('options', 'the options must be an object');
   checkGiven(table, options);
 }
 
@@ -100,14 +99,14 @@ export function checkedToken(token: string | (() => string)): string {
 /** @throws INVALID_ARGUMENT */
 export function checkKey(key: string): void {
   if (!isText(key) || key === '')
-    throw badArgument('key', `the key must be ${aText.expected}, not empty`);
+    throw invalidArgument('key', `the key must be ${aText.expected}, not empty`);
 }
 
 /** A copy, so that all attempts send the same. @throws INVALID_ARGUMENT */
 export function checkedValue(value: string | Uint8Array): string | Uint8Array<ArrayBuffer> {
   if (value instanceof Uint8Array) return new Uint8Array(value);
   if (isText(value)) return value;
-  throw badArgument('value', `the value must be a Uint8Array or ${aText.expected}`);
+  throw invalidArgument('value', `the value must be a Uint8Array or ${aText.expected}`);
 }
 
 function isText(value: unknown): boolean {

@@ -1,6 +1,6 @@
 // Checks what a caller of `setMembers` wants, which may come from another program, and applies it to a roster.
 
-import { KommanderError } from '../base/errors.ts';
+import { invalidArgument, KommanderError } from '../base/errors.ts';
 import { memberRoles } from '../base/node-limits.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { MemberRole } from './member-plan.ts';
@@ -71,8 +71,8 @@ export function rolesAmong(
 }
 
 function invalid(what: string): KommanderError {
-  return new KommanderError(
+  return invalidArgument(
+    'wanted',
     `the argument wanted is not valid: ${what}; pass roles, for example { a: 'voter', b: 'learner', c: 'removed' }, or all nodes that stay: ['a', 'b', 'd']`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'wanted' } },
   );
 }

@@ -2,7 +2,7 @@
 
 import { assert } from '../base/assert.ts';
 import { formatEndpoint, isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
-import { KommanderError } from '../base/errors.ts';
+import { invalidArgument, KommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 
@@ -94,5 +94,5 @@ function normalized(endpoint: Endpoint): string {
 }
 
 function invalidNode(argument: string, why: string): KommanderError {
-  return new KommanderError(`add: ${why}`, { code: 'INVALID_ARGUMENT', details: { argument } });
+  return invalidArgument(argument, `add: ${why}`);
 }

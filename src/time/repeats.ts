@@ -4,7 +4,7 @@
 // that unauthenticated callers can cause are also limited at their source, for observers without
 // this limit (`refusal-log.ts`); their counts are added up here.
 
-import { KommanderError } from '../base/errors.ts';
+import { invalidArgument } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { guardedObserver, type ObservedEvent, type Observer } from '../ports/observer.ts';
 import { systemClock } from './system-clock.ts';
@@ -53,10 +53,10 @@ export function limitRepeats(
   }: { readonly clock?: Clock; readonly quietMs?: number } = {},
 ): LimitedObserver {
   if (typeof observer !== 'function') {
-    throw new KommanderError('limitRepeats needs an observer: pass a function that takes events', {
-      code: 'INVALID_ARGUMENT',
-      details: { argument: 'observer' },
-    });
+    throw invalidArgument(
+      'observer',
+      'limitRepeats needs an observer: pass a function that takes events',
+    );
   }
   const report = guardedObserver(observer);
   /** By name and subject, the least recently reported first. */

@@ -2,7 +2,7 @@
 // safe integer. 41 bits of milliseconds last until 2089-09-06. As numbers and as text, timestamps sort by time.
 
 import { assert } from '../base/assert.ts';
-import { KommanderError } from '../base/errors.ts';
+import { invalidArgument } from '../base/errors.ts';
 import type { Timestamp } from '../ports/clock.ts';
 
 /** Where timestamps begin: 2020-01-01T00:00:00Z, in milliseconds since 1970. */
@@ -64,8 +64,8 @@ export function parseTimestamp(text: string): Timestamp {
     (wallMs - timestampEpochMs) * timestampsPerMs + Number(text.slice(isoLength + 1));
   // Formatting the result again also rejects days and counters that do not exist.
   if (isTimestamp(timestamp) && formatTimestamp(timestamp) === text) return timestamp;
-  throw new KommanderError(
+  throw invalidArgument(
+    'timestamp',
     `"${text.slice(0, 64)}" is not a timestamp: write it like 2026-11-23T09:03:11.123Z.0042`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'timestamp' } },
   );
 }

@@ -2,7 +2,7 @@
 // types: it gets an ordinary `StateMachine`, and `typed-handles.ts` stands between the node and the
 // caller.
 
-import { invalidOption, KommanderError } from '../base/errors.ts';
+import { invalidArgument, invalidOption, type KommanderError } from '../base/errors.ts';
 import type { ProposalInput, SnapshotData, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { outcomeOf, passes } from './commands/commands.ts';
@@ -89,11 +89,7 @@ export function instanceOf(
 
 /** The error for a value that cannot be sent. */
 export function refusedArgument(argument: string, cause: unknown): KommanderError {
-  return new KommanderError(`the ${argument} is not valid: ${reasonOf(cause)}`, {
-    code: 'INVALID_ARGUMENT',
-    details: { argument },
-    cause,
-  });
+  return invalidArgument(argument, `the ${argument} is not valid: ${reasonOf(cause)}`, cause);
 }
 
 function stateMachineOf<State extends object, Command, Result>(

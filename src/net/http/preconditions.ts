@@ -1,8 +1,7 @@
 // Reads and evaluates `If-Match` and `If-None-Match` (RFC 9110 §13). Conditions on dates are ignored, as the standard demands
 // of resources without a date of modification.
 
-import { KommanderError } from '../../base/errors.ts';
-import { badArgument } from '../../base/http-errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import type { HttpRequest } from './request-body.ts';
 
 /** `*`, or the entity tags that can match, in their quotes. */
@@ -64,7 +63,7 @@ function tagsIn(name: PreconditionName, header: string): Tags {
     if (weak === undefined || name === 'If-None-Match') tags.push(tag);
   }
   // The standard would take a malformed If-None-Match as true, and the write would happen.
-  throw badArgument(
+  throw invalidArgument(
     name.toLowerCase(),
     `${name} must be *, or entity tags in double quotes with commas between them, such as "7"`,
   );

@@ -1,6 +1,6 @@
 // Reads the target of a request: its path and its query parameters. What is not valid becomes an error that names it.
 
-import { badArgument } from '../../base/http-errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 
 export interface RequestTarget {
   /** Still percent-encoded. */
@@ -13,14 +13,14 @@ export function parseTarget(url: string | undefined): RequestTarget {
   const target = url ?? '';
   if (!/^\/[\x21-\x7e]*$/.test(target)) {
     const message = 'the request target is not a path of printable ASCII: encode other characters';
-    throw badArgument('path', message);
+    throw invalidArgument('path', message);
   }
   const queryAt = target.indexOf('?');
   if (queryAt === -1) return { path: target, query: undefined };
   const query = target.slice(queryAt + 1);
   // `URLSearchParams` would replace them by another character, and a key would be another key.
   if (query.match(/(?:%[0-9A-F]{2})+/gi)?.some((bytes) => percentDecoded(bytes) === undefined))
-    throw badArgument('query', 'the query of the request is not URL-encoded UTF-8');
+    throw invalidArgument('query', 'the query of the request is not URL-encoded UTF-8');
   return { path: target.slice(0, queryAt), query: new URLSearchParams(query) };
 }
 
@@ -50,9 +50,9 @@ export function parseQuery<Name extends string>(
     const name = names.find((each) => each === given);
     if (name === undefined) {
       const known = names.length === 0 ? 'this request takes none' : `valid: ${names.join(', ')}`;
-      throw badArgument(given, `unknown query parameter "${given}"; ${known}`);
+      throw invalidArgument(given, `unknown query parameter "${given}"; ${known}`);
     }
-    if (values[name] !== undefined) throw badArgument(given, `"${given}" is given twice`);
+    if (values[name] !== undefined) throw invalidArgument(given, `"${given}" is given twice`);
     values[name] = value;
   }
   return values;
@@ -67,7 +67,7 @@ export function parseInteger(
   if (text === undefined) return undefined;
   const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (value >= range.min && value <= range.max) return value;
-  throw badArgument(
+  throw invalidArgument(
     name,
     `"${name}" must be an integer from ${range.min} to ${range.max}, not "${text}"`,
   );
@@ -82,5 +82,5 @@ export function parseChoice<Choice extends string>(
   if (text === undefined) return undefined;
   const choice = choices.find((each) => each === text);
   if (choice !== undefined) return choice;
-  throw badArgument(name, `"${name}" must be one of ${choices.join(', ')}, not "${text}"`);
+  throw invalidArgument(name, `"${name}" must be one of ${choices.join(', ')}, not "${text}"`);
 }

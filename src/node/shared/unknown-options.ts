@@ -2,7 +2,7 @@
 // a repeated payment without its idempotency key would count twice. Any other name gives one warning,
 // because programs for earlier releases may pass it.
 
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { WriteOptions } from './api/calls.ts';
@@ -43,9 +43,9 @@ export function checkOptionNames(warnings: Warnings, options: object): void {
     const meant = misspeltName(name, [...knownNames]);
     // If the real option is given too, the similar name is the caller's own property.
     if (meant !== undefined && Reflect.get(options, meant) === undefined)
-      throw new KommanderError(
+      throw invalidArgument(
+        name,
         `a write has no option ${name}; nothing was written. Did you mean ${meant}?`,
-        { code: 'INVALID_ARGUMENT', details: { argument: name } },
       );
     warnOnce(warnings, name, meant === undefined ? name : `${name} beside ${meant}`);
   }

@@ -5,7 +5,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../../base/endpoint.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import type { Clock, Endpoint, Observer } from '../../index.ts';
 import {
@@ -280,12 +280,7 @@ function answerInvalidRequest(
   // This time-out ends the connection if the client does not hang up.
   const { keepAliveTimeoutMs, requestTimeoutMs } = limits;
   socket.setTimeout(Math.min(keepAliveTimeoutMs, requestTimeoutMs));
-  const body = errorBody(
-    new KommanderError(`not a valid HTTP request: ${error.message}`, {
-      code: 'INVALID_ARGUMENT',
-      details: { argument: 'request' },
-    }),
-  );
+  const body = errorBody(invalidArgument('request', `not a valid HTTP request: ${error.message}`));
   socket.end(
     `HTTP/1.1 ${invalidRequestStatuses[error.code ?? ''] ?? '400 Bad Request'}\r\n` +
       'content-type: application/json\r\n' +

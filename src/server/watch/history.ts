@@ -2,6 +2,7 @@
 // and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
 // Changes stay where they were made, and a split or merge only records a handover that points to their partition.
 
+import { countBefore } from '../../base/binary-search.ts';
 import type { KeyMove, PartitionId } from '../../index.ts';
 import {
   type Change,
@@ -11,7 +12,6 @@ import {
   pageBytes,
 } from '../store/watch-queries.ts';
 import { ChangeLog } from './change-log.ts';
-import { countBefore } from './search.ts';
 
 /** Splits and merges that a node remembers. */
 export const handoversMax = 1_024;

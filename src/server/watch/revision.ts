@@ -4,12 +4,11 @@
 // id (u32); for each span its width, as the difference from the width before (zigzag varint), and its version (varint).
 
 import { must } from '../../base/assert.ts';
+import { countBefore } from '../../base/binary-search.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
-import { KommanderError } from '../../base/errors.ts';
-import { badArgument } from '../../base/http-errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { type Hashes, hashOfKey } from '../../index.ts';
 import { hashEnd } from '../store/command.ts';
-import { countBefore } from './search.ts';
 
 const format = 1;
 
@@ -89,7 +88,7 @@ export function parseRevision(text: string, { clusterId, roster }: Issuer): Revi
     if (isOwn && (witness?.directoryId ?? directoryId) === directoryId) return revision;
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    throw badArgument('from', 'a revision is the id of an event of a watch, or 0');
+    throw invalidArgument('from', 'a revision is the id of an event of a watch, or 0');
   }
   throw revisionGone('it is from another cluster');
 }

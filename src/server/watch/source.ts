@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../base/assert.ts';
+import { countBefore } from '../../base/binary-search.ts';
 import { decode, encode } from '../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
@@ -24,7 +25,6 @@ import {
   watchQueryCodec,
 } from '../store/watch-queries.ts';
 import { revisionGone } from './revision.ts';
-import { countBefore } from './search.ts';
 
 /** Milliseconds that a partition may be unavailable before the watchers are told to try elsewhere. */
 export const patienceMs = 5_000;

@@ -3,7 +3,7 @@
 // and a history that is not decided within the bounds is reported as unknown.
 
 import { must } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import {
@@ -143,10 +143,7 @@ function boundsOf(options: LinearizabilityOptions): Bounds {
 
 function checkedBound(option: keyof LinearizabilityOptions, value: number): number {
   if (value >= 0) return value;
-  throw new KommanderError(`${option} is ${value}. Give a number that is not negative.`, {
-    code: 'INVALID_ARGUMENT',
-    details: { argument: option },
-  });
+  throw invalidArgument(option, `${option} is ${value}. Give a number that is not negative.`);
 }
 
 function openKey<State, Input, Output>(

@@ -1,7 +1,8 @@
 // Which operations still need a mark, and which can still provide it: see `StateMarks`. A configuration is hopeless when
 // an operation that must be placed needs a mark that the state does not bear and that no operation is left to make.
 
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 import type { StateMarks } from './history.ts';
 import type { StateTable } from './state-table.ts';
 import type { Task } from './task.ts';
@@ -100,10 +101,10 @@ export function isHopelessAfter(
 
 /** For a model that says one thing in `marks` and does another in `step`. */
 export function marksError(what: string): KommanderError {
-  return new KommanderError(`The model's marks do not agree with its steps: ${what}. Mend them.`, {
-    code: 'INVALID_ARGUMENT',
-    details: { argument: 'model.marks' },
-  });
+  return invalidArgument(
+    'model.marks',
+    `The model's marks do not agree with its steps: ${what}. Mend them.`,
+  );
 }
 
 function isLost({ neededCount, makerCount }: MarkCounts<unknown>, mark: number): boolean {

@@ -5,7 +5,7 @@
 
 import { inspect } from 'node:util';
 import { unreachable } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 import type { SequentialModel, StateMarks } from './history.ts';
 
 /** The value of a register. A history reveals the most if every write has a unique value. */
@@ -257,9 +257,9 @@ function field<Output extends object, Name extends string>(
   name: Name,
 ): Extract<Output, Readonly<Record<Name, unknown>>>[Name] {
   if (name in output) return (output as Extract<Output, Readonly<Record<Name, unknown>>>)[name];
-  throw new KommanderError(
+  throw invalidArgument(
+    'output',
     `a ${type} was recorded with the output ${inspect(output)}, which has no ${name}. Record { ${name}: … }.`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'output' } },
   );
 }
 

@@ -3,8 +3,8 @@
 // describe it in docs/reference/rest-transport.md.
 
 import * as v from 'valibot';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { badArgument, nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import {
   type BoundedRoute,
   type HttpRequest,
@@ -78,7 +78,7 @@ export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRout
       parseQuery(query, []);
       const body = await readBody(bodyBytesMax);
       if (method !== 'POST' && body.byteLength > 0) {
-        throw badArgument('body', 'this request takes no body');
+        throw invalidArgument('body', 'this request takes no body');
       }
       return { status: 200, body: `${await route.answer(calls, { captured, body, signal })}\n` };
     },
@@ -110,7 +110,7 @@ const partitionIdMax = 0x7fff_ffff;
 
 function leader(calls: NodeCalls, { captured }: NodeRequest): string {
   if (!/^\d{1,10}$/.test(captured) || Number(captured) > partitionIdMax) {
-    throw badArgument(
+    throw invalidArgument(
       'partition',
       `the partition in the path must be a number from 0 to ${partitionIdMax}`,
     );
@@ -165,7 +165,7 @@ export function parseJoin(
 ): ReplicaRequest & { readonly as?: 'voter' | 'learner' | undefined } {
   const parsed = v.safeParse(joinSchema, jsonOf(body));
   if (parsed.success) return parsed.output;
-  throw badArgument(
+  throw invalidArgument(
     'body',
     'the body must be {"nodeId": "<node id>", "partitionId": <number>, "as": "voter" or "learner"}',
   );
@@ -175,5 +175,8 @@ export function parseJoin(
 export function parseLeave(body: Uint8Array): ReplicaRequest {
   const parsed = v.safeParse(leaveSchema, jsonOf(body));
   if (parsed.success) return parsed.output;
-  throw badArgument('body', 'the body must be {"nodeId": "<node id>", "partitionId": <number>}');
+  throw invalidArgument(
+    'body',
+    'the body must be {"nodeId": "<node id>", "partitionId": <number>}',
+  );
 }

@@ -1,7 +1,7 @@
 // The services of our own that clients call: from messages to the node's answers and back. This file checks the values that the message types leave open. The node checks what a request means.
 
 import type { HandlerContext, ServiceImpl as Implementation } from '@connectrpc/connect';
-import { badArgument } from '../../base/http-errors.ts';
+import { invalidArgument } from '../../base/errors.ts';
 import type { MembershipChange, NodeCalls, ReadCall } from '../../ports/calls.ts';
 import {
   type Node,
@@ -69,7 +69,7 @@ function consistencyOf({ consistency }: NodeReadRequest): ReadCall['consistency'
     case ReadConsistency.LOCAL:
       return 'local';
     default:
-      throw badArgument(
+      throw invalidArgument(
         'consistency',
         `the field consistency is not valid: ${String(consistency)}`,
       );
@@ -85,6 +85,6 @@ function changeOf({ nodeId, role }: ReplicaChange): MembershipChange {
     case ReplicaRole.NONE:
       return { kind: 'remove', nodeId };
     default:
-      throw badArgument('role', `the field role is not valid: ${role}`);
+      throw invalidArgument('role', `the field role is not valid: ${role}`);
   }
 }

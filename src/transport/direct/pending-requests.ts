@@ -2,7 +2,7 @@
 // request travels is decided in memory.ts and request-client.ts.
 
 import { endpointProblem } from '../../base/endpoint.ts';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { stackOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -119,17 +119,11 @@ export function earlierVersion(who: string): KommanderError {
 function checkRequest(endpoint: Endpoint, { byteLength }: Uint8Array): void {
   const problem = endpointProblem(endpoint);
   if (problem !== undefined) {
-    throw new KommanderError(`"${endpoint.slice(0, 128)}" is not an endpoint: ${problem}`, {
-      code: 'INVALID_ARGUMENT',
-      details: { argument: 'endpoint' },
-    });
+    throw invalidArgument('endpoint', `"${endpoint.slice(0, 128)}" is not an endpoint: ${problem}`);
   }
   if (byteLength <= directRequestBytesMax) return;
-  throw new KommanderError(
+  throw invalidArgument(
+    'question',
     `the request has ${byteLength} bytes; ${directRequestBytesMax} are allowed`,
-    {
-      code: 'INVALID_ARGUMENT',
-      details: { argument: 'question' },
-    },
   );
 }

@@ -5,7 +5,7 @@ import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:
 import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
 
@@ -28,9 +28,9 @@ export interface StoreFormat {
 export function storePath(options: { readonly path: string }): string {
   const path: unknown = (options as Partial<typeof options> | undefined)?.path;
   if (typeof path === 'string' && path !== '' && !path.includes('\0')) return path;
-  throw new KommanderError(
-    "option path names no directory: give that of the store, such as { path: './data/a' }",
-    { code: 'INVALID_OPTION', details: { option: 'path' } },
+  throw invalidOption(
+    'path',
+    "names no directory: give that of the store, such as { path: './data/a' }",
   );
 }
 

@@ -8,6 +8,7 @@
 
 import { crc32 } from 'node:zlib';
 import { unreachable } from '../../base/assert.ts';
+import { countBefore } from '../../base/binary-search.ts';
 import {
   ByteReader,
   ByteWriter,
@@ -177,14 +178,7 @@ export function noteRun(
 
 /** Position of the first run that begins at or after `index`. */
 export function placeOf(runs: readonly SummaryRun[], index: LogIndex): number {
-  let low = 0;
-  let high = runs.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((runs[middle] as SummaryRun).firstIndex < index) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countBefore(runs, (run) => run.firstIndex < index);
 }
 
 export const trailerBytes = 32;

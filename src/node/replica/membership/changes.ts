@@ -4,7 +4,7 @@
 // allowed at the moment.
 
 import { must } from '../../../base/assert.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import {
   decodeMembershipChanges,
   encodeMembershipChanges,
@@ -193,9 +193,9 @@ export function membershipRefused(partition: Partition, reason: string): Kommand
 }
 
 function invalidChanges(what: string): KommanderError {
-  return new KommanderError(
+  return invalidArgument(
+    'changes',
     `the argument changes is not valid: ${what}; pass a list with { kind, nodeId } for each node`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'changes' } },
   );
 }
 

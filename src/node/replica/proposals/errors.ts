@@ -1,7 +1,7 @@
 // The errors for writes that were rejected, had no effect or have an unknown outcome. `proposals.ts` decides which of
 // them applies.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
@@ -56,9 +56,10 @@ export function neverTaken(replicas: Replicas, partition: Partition): KommanderE
 
 /** Reading the data or the clock failed; this affects only one write. */
 export function notEncoded(cause: unknown): KommanderError {
-  return new KommanderError(
+  return invalidArgument(
+    'data',
     `the write could not be encoded: ${messageOf(cause)}; nothing was written, see the cause`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'data' }, cause },
+    cause,
   );
 }
 

@@ -5,7 +5,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { compactLog } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
@@ -166,9 +166,9 @@ export function holdLog(
   const { owner } = wanted;
   const { holds } = partition.retention;
   if (typeof owner !== 'string' || owner === '' || owner.length > ownerLengthMax) {
-    throw new KommanderError(
+    throw invalidArgument(
+      'owner',
       `the owner of a hold must be a string of 1 to ${ownerLengthMax} characters`,
-      { code: 'INVALID_ARGUMENT', details: { argument: 'owner' } },
     );
   }
   let { fromIndex: given } = wanted;
@@ -191,10 +191,7 @@ export function holdLog(
     },
     moveTo(fromIndex) {
       if (!holds.has(hold)) {
-        throw new KommanderError(`the hold of "${owner}" was released; take a new one`, {
-          code: 'INVALID_ARGUMENT',
-          details: { argument: 'hold' },
-        });
+        throw invalidArgument('hold', `the hold of "${owner}" was released; take a new one`);
       }
       hold.fromIndex = heldIndex(partition, fromIndex);
       given = fromIndex;

@@ -1,6 +1,6 @@
 // `explain`, `overview` and `report` of a node.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/gossip/roster.ts';
@@ -82,10 +82,7 @@ function askedPartition(services: Services, options: ExplainOptions): PartitionI
       checkedKey(key),
       services.cluster.map.keyRouting,
     );
-  throw new KommanderError('name a partition or a key, not both', {
-    code: 'INVALID_ARGUMENT',
-    details: { argument: 'key' },
-  });
+  throw invalidArgument('key', 'name a partition or a key, not both');
 }
 
 function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {

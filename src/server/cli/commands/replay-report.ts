@@ -1,7 +1,7 @@
 // Replays the crash report of a stopped replica on a fresh core and shows the core's decision for each input. At the end, it
 // says whether the failure occurred again.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { writtenText } from '../../../base/written-text.ts';
 import {
@@ -52,10 +52,7 @@ function readReport(file: string): EvidenceBundle {
   try {
     text = writtenText(readWrittenBytes(file, reportBytesMax));
   } catch (error) {
-    throw new KommanderError(`the file cannot be read: ${messageOf(error)}; check the path`, {
-      code: 'INVALID_ARGUMENT',
-      details: { argument: 'FILE' },
-    });
+    throw invalidArgument('FILE', `the file cannot be read: ${messageOf(error)}; check the path`);
   }
   // The checksum covers the line ends that the node wrote, which mail programs and editors change.
   return parseEvidence(`${text.replaceAll('\r\n', '\n').trimEnd()}\n`);

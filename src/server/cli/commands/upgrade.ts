@@ -2,8 +2,7 @@
 
 import type { Command } from 'commander';
 import { must } from '../../../base/assert.ts';
-import { isKommanderError, KommanderError } from '../../../base/errors.ts';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
 import { duration } from '../../options/values.ts';
 import { askedUrl, jsonOf } from '../../remote/requests.ts';
@@ -43,7 +42,7 @@ async function showStatus(
 ): Promise<void> {
   const target = targetOf(command);
   if (nodeId === undefined) {
-    if (wait !== undefined) throw badArgument('--wait', '--wait needs --restart NODE');
+    if (wait !== undefined) throw invalidArgument('--wait', '--wait needs --restart NODE');
     return show(command, await askUpgraded(target), upgradeText);
   }
   const waitMs = 1_000 * valueIn('--wait', wait ?? '0', duration('seconds', 0, 86_400));

@@ -1,7 +1,7 @@
 // Checks the body of a batch. An operation that is not valid fails alone. As with query parameters, an unknown field is refused:
 // it may be a misspelt condition.
 
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { expectedText, isValid, type Rule, timerMsMax } from '../../../base/option-table.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import { batchLimits, consistencies, type Operation } from '../../../client/protocol/batch.ts';
@@ -40,32 +40,38 @@ export function parseBatch(body: Uint8Array): readonly unknown[] {
   const list = jsonOf(body);
   const { operationsMax } = batchLimits;
   if (Array.isArray(list) && list.length > 0 && list.length <= operationsMax) return list;
-  throw badArgument('body', `the body must be a JSON array of 1 to ${operationsMax} operations`);
+  throw invalidArgument(
+    'body',
+    `the body must be a JSON array of 1 to ${operationsMax} operations`,
+  );
 }
 
 /** @throws INVALID_ARGUMENT */
 export function parseOperation(given: unknown): Operation {
   const fields = Object(given) as Readonly<Record<string, unknown>>;
   const rules = rulesByOp.get(fields.op);
-  if (rules === undefined) throw badArgument('op', '"op" must be get, put or delete');
+  if (rules === undefined) throw invalidArgument('op', '"op" must be get, put or delete');
   if (typeof fields.key !== 'string' || !isValidKey(fields.key))
-    throw badArgument('key', `"key" must be 1 to ${keyValueLimits.keyBytesMax} bytes of UTF-8`);
+    throw invalidArgument('key', `"key" must be 1 to ${keyValueLimits.keyBytesMax} bytes of UTF-8`);
   for (const name in fields) {
     if (name === 'op' || name === 'key') continue;
     const rule = rules.get(name);
     if (rule === undefined) {
       const valid = [...rules.keys()].join(', ');
-      throw badArgument(name.slice(0, 64), `unknown field ${shownJson(name, 64)}; valid: ${valid}`);
+      throw invalidArgument(
+        name.slice(0, 64),
+        `unknown field ${shownJson(name, 64)}; valid: ${valid}`,
+      );
     }
     if (!isValid(rule, fields[name], name))
-      throw badArgument(name, `"${name}" must be ${expectedText(rule)}`);
+      throw invalidArgument(name, `"${name}" must be ${expectedText(rule)}`);
   }
   const operation = given as Operation;
   if (
     operation.idempotencyKey === undefined &&
     (operation.sequence ?? operation.ageMs) !== undefined
   )
-    throw badArgument('idempotencyKey', '"sequence" and "ageMs" need "idempotencyKey"');
+    throw invalidArgument('idempotencyKey', '"sequence" and "ageMs" need "idempotencyKey"');
   return operation;
 }
 
@@ -73,7 +79,7 @@ export function parseOperation(given: unknown): Operation {
 export function parseValue({ value, valueBase64 }: Operation): Uint8Array {
   const text = value ?? valueBase64;
   if (text === undefined || (value !== undefined && valueBase64 !== undefined))
-    throw badArgument('value', 'a put needs either "value" or "valueBase64"');
+    throw invalidArgument('value', 'a put needs either "value" or "valueBase64"');
   const bytes = Buffer.from(text, value === undefined ? 'base64' : 'utf8');
   if (bytes.byteLength > batchLimits.valueBytesMax) throw bodyTooLarge(batchLimits.valueBytesMax);
   return bytes;

@@ -1,8 +1,7 @@
 // Reads what makes a write safe to repeat: the header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and our
 // additions to it, a sequence and an age. The node does the rest.
 
-import { KommanderError } from '../../../base/errors.ts';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import type { Operation } from '../../../client/protocol/batch.ts';
 import type { WriteOptions } from '../../../index.ts';
 import { parseInteger, type RouteContext } from '../../../net/index.ts';
@@ -38,7 +37,7 @@ export function parseIdempotency(
     if (sequence === undefined && ageMs === undefined) return {};
     const message =
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
-    throw badArgument('idempotency-key', message);
+    throw invalidArgument('idempotency-key', message);
   }
   return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
 }
@@ -61,7 +60,7 @@ export function onceOptions(
 function keyIn(header: string): string {
   const key = bareKey.test(header) ? header : quotedKey.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
   if (key !== undefined) return key;
-  throw badArgument(
+  throw invalidArgument(
     'idempotency-key',
     'Idempotency-Key must be given once, as 1 to 255 characters of printable ASCII; in double quotes if it has spaces',
   );

@@ -1,7 +1,7 @@
 // Parameters of requests for a key: the key itself, in the path or in the query, and conditions. What is not valid becomes an
 // error that names it.
 
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { consistencies } from '../../../client/protocol/batch.ts';
 import type { LogIndex, ReadOptions } from '../../../index.ts';
 import { parseChoice, parseInteger, parseQuery, percentDecoded } from '../../../net/index.ts';
@@ -38,7 +38,7 @@ export function parseKey(encoded: string): string {
 function checkedKey(key: string | undefined): string {
   if (key !== undefined && isValidKey(key)) return key;
   const { keyBytesMax } = keyValueLimits;
-  throw badArgument('key', `the key must be 1 to ${keyBytesMax} bytes of UTF-8, URL-encoded`);
+  throw invalidArgument('key', `the key must be 1 to ${keyBytesMax} bytes of UTF-8, URL-encoded`);
 }
 
 /** @throws INVALID_ARGUMENT */
@@ -65,5 +65,5 @@ export function parseConsistency(
   if (consistency === 'bounded' && maxStalenessMs !== undefined)
     return { consistency, maxStalenessMs };
   if (consistency !== 'bounded' && maxStalenessMs === undefined) return { consistency };
-  throw badArgument(name, `"${name}" belongs to consistency=bounded, which requires it`);
+  throw invalidArgument(name, `"${name}" belongs to consistency=bounded, which requires it`);
 }

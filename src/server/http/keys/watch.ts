@@ -1,7 +1,8 @@
 // The route of watches: reads the request, and answers with a stream of server-sent events.
 
 import type { KommanderError } from '../../../base/errors.ts';
-import { badArgument, httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
+import { httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
 import {
   type Answer,
   type HttpRequest,
@@ -23,7 +24,7 @@ export async function watchKeys(service: KeyValueService, context: RouteContext)
   const query = parseQuery(context.query, ['prefix', 'from', 'list']);
   const wantsList = parseChoice('list', query.list, ['true', 'false']) === 'true';
   if (wantsList && query.from !== undefined)
-    throw badArgument('list', 'a list shows the present: give either "list" or "from"');
+    throw invalidArgument('list', 'a list shows the present: give either "list" or "from"');
   if (method === 'HEAD') return { status: 200, headers, body: '' };
   // `EventSource` repeats its first URL when it reconnects, so `last-event-id` takes precedence over the query.
   const resumed =

@@ -1,7 +1,7 @@
 // The routes that compare and rebuild replicas. A comparison changes nothing, but it makes every replica work, so it is a POST
 // too: closed to read-only tokens, and never repeated by a proxy.
 
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import type { Comparison } from '../../../index.ts';
 import { type Answer, jsonAnswer, type RouteContext } from '../../../net/index.ts';
 import type { ComparisonJson, RebuildJson, VerificationJson } from '../json/comparison.ts';
@@ -29,7 +29,7 @@ export async function rebuildReplica(
   const fields = { node: someText, from: someText, timeoutMs: someNumber };
   const { node, from, ...options } = await optionsOf(context, fields);
   if (node === undefined || from === undefined)
-    throw badArgument(
+    throw invalidArgument(
       'body',
       'the body must name the node whose replica is overwritten, and the trusted one: {"node": "c", "from": "a"}',
     );

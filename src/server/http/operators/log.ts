@@ -1,8 +1,7 @@
 // The route that serves a stretch of a partition's stored log, for a node that is being repaired: committed entries as the
 // bytes of runs, each with its checksum. Only applied entries are served, because those are both stored here and committed.
 
-import { KommanderError } from '../../../base/errors.ts';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { encodeRuns } from '../../../index.ts';
 import { type Answer, parseInteger, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { logBytesMax } from '../limits.ts';
@@ -15,7 +14,7 @@ export async function getLog(service: KeyValueService, context: RouteContext): P
   const fromIndex = parseInteger('from', query.from, range);
   const endIndex = parseInteger('end', query.end, range);
   if (fromIndex === undefined || endIndex === undefined || endIndex <= fromIndex)
-    throw badArgument(
+    throw invalidArgument(
       'from',
       '"from" and "end" are needed: the first index, and the one behind the last',
     );

@@ -1,7 +1,7 @@
 // The routes of the node behind the key-value store: who its members are, leadership and backups.
 
 import * as v from 'valibot';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import type {
   MemberStep,
   MembershipChange,
@@ -34,7 +34,7 @@ export async function transferLeadership(
   const partition = Number(context.captured);
   const { signal } = context;
   const parsed = v.safeParse(transferSchema, jsonOf(await context.readBody(jsonBytesMax)));
-  if (!parsed.success) throw badArgument('body', 'the body must be {"to": "<node id>"}');
+  if (!parsed.success) throw invalidArgument('body', 'the body must be {"to": "<node id>"}');
   const { to } = parsed.output;
   await service.node.transferLeadership(partition, to, { signal });
   return jsonAnswer(200, { partition, leader: to });
@@ -55,7 +55,7 @@ export async function changeMembers(
   const parsed = v.safeParse(changesSchema, jsonOf(await context.readBody(jsonBytesMax)));
   if (!parsed.success) {
     const form = '{"changes": [{"kind": "addVoter|addLearner|remove", "node": "<node id>"}]}';
-    throw badArgument('body', `the body must be ${form}`);
+    throw invalidArgument('body', `the body must be ${form}`);
   }
   const changes = parsed.output.changes.map(
     ({ kind, node }) => ({ kind, nodeId: node }) as MembershipChange,
@@ -82,7 +82,7 @@ export async function setMembers(service: KeyValueService, context: RouteContext
   if (!parsed.success) {
     const form =
       '{"members": {"<node id>": "voter|learner|none|removed"}}, or list all nodes that stay: {"members": ["a", {"node": "b", "role": "learner"}]}; with "partitions": [1, 2], "plan": true and "timeoutMs": 1000 if you want';
-    throw badArgument('body', `the body must be ${form}`);
+    throw invalidArgument('body', `the body must be ${form}`);
   }
   const { members, ...options } = parsed.output;
   const wanted = Array.isArray(members)
@@ -159,5 +159,5 @@ export async function startReadmission(
 function nodeIdIn(captured: string): NodeId {
   const nodeId = percentDecoded(captured);
   if (nodeId !== undefined) return nodeId;
-  throw badArgument('node', 'the node id in the path is not URL-encoded UTF-8');
+  throw invalidArgument('node', 'the node id in the path is not URL-encoded UTF-8');
 }

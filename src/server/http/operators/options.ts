@@ -1,7 +1,7 @@
 // Reads the options of an operator's request from its JSON body. Only their shape is checked here; the node checks their values.
 
 import * as v from 'valibot';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { jsonOf, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { jsonBytesMax } from '../limits.ts';
 
@@ -24,7 +24,7 @@ export async function optionsOf<Fields extends v.ObjectEntries>(
   const parsed = v.safeParse(v.strictObject(fields), Array.isArray(given) ? undefined : given);
   if (parsed.success) return { ...parsed.output, signal: context.signal };
   const [{ type, path, message }] = parsed.issues;
-  throw badArgument(
+  throw invalidArgument(
     'body',
     type === 'strict_object'
       ? `the body must be a JSON object with no other fields than ${Object.keys(fields).join(', ')}`

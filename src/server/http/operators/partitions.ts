@@ -1,7 +1,7 @@
 // The routes that show and change the partition map, and the balancer. They check the shape of a body; the node checks its values.
 
 import * as v from 'valibot';
-import { badArgument } from '../../../base/http-errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import type { BalanceStep, PartitionChange, PartitionInfo } from '../../../index.ts';
 import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { surveyMembers, surveySizes } from '../../store/partition-survey.ts';
@@ -101,7 +101,7 @@ export async function mergePartitions(
 ): Promise<Answer> {
   const { source, ...options } = await optionsOf(context, { source: someNumber, ...changeFields });
   if (source === undefined)
-    throw badArgument('body', 'the body must name the partition that ends: {"source": 2}');
+    throw invalidArgument('body', 'the body must name the partition that ends: {"source": 2}');
   return changeAnswer(await node.mergePartitions(Number(context.captured), source, options));
 }
 
@@ -148,7 +148,7 @@ export async function setBalance(
   const fields = { replicationFactor: someNumber, paused: someFlag };
   const { signal, ...settings } = await optionsOf(context, fields);
   if (Object.keys(settings).length === 0)
-    throw badArgument('body', 'the body must have "replicationFactor" or "paused"');
+    throw invalidArgument('body', 'the body must have "replicationFactor" or "paused"');
   await node.setBalance(settings, { signal });
   return jsonAnswer(200, settings);
 }

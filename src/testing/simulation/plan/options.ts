@@ -3,7 +3,8 @@
 // nodes are drawn from the seed here.
 
 import { crc32 } from 'node:zlib';
-import { KommanderError } from '../../../base/errors.ts';
+import type { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
@@ -260,8 +261,5 @@ function whole(argument: string, value: number, min: number, max: number): numbe
 }
 
 function invalid(argument: string, what: string): KommanderError {
-  return new KommanderError(`the option ${argument} of a simulation ${what}`, {
-    code: 'INVALID_ARGUMENT',
-    details: { argument },
-  });
+  return invalidArgument(argument, `the option ${argument} of a simulation ${what}`);
 }

@@ -3,6 +3,7 @@
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
+import { countBefore } from '../../../base/binary-search.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import type { RocksDbOperation, RocksDbRow } from '../../../wal/rocksdb/library.ts';
 
@@ -50,14 +51,7 @@ export function rowsBetween(store: RowStore, from: Uint8Array, end: Uint8Array):
 
 /** The place of the first key that is not below `name`. */
 function placeOf(keys: readonly string[], name: string): number {
-  let low = 0;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((keys[middle] as string) < name) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countBefore(keys, (key) => key < name);
 }
 
 function keyName(key: Uint8Array): string {

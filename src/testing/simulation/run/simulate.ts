@@ -4,7 +4,7 @@
 // and the history are checked.
 
 import { must } from '../../../base/assert.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
@@ -177,16 +177,16 @@ function checkMachines(
     ? missingMethods(machines === 'none' ? undefined : options.stateMachine(1))
     : '';
   if (missing !== '')
-    throw new KommanderError(
+    throw invalidArgument(
+      'stateMachine',
       `the faults of this simulation change the partitions, which needs state machines with ${missing}`,
-      { code: 'INVALID_ARGUMENT', details: { argument: 'stateMachine' } },
     );
   if (machines !== 'onDisk' && machines !== 'mixed') return;
   const machine = options.stateMachine(1);
   if (machine.snapshot !== undefined && machine.restore !== undefined) return;
-  throw new KommanderError(
+  throw invalidArgument(
+    'machines',
     `the option machines of a simulation is ${machines}; then stateMachine makes machines with snapshot() and restore()`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'machines' } },
   );
 }
 

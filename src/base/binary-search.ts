@@ -1,4 +1,4 @@
-// Binary search, for ranges by their hashes and for changes by their versions.
+// Binary search in a sorted list.
 
 /** How many items at the beginning satisfy `isBefore`, which must hold for none after them. */
 export function countBefore<Item>(
