@@ -4,6 +4,7 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
 import { takesCalls } from '../peers/calls.ts';
+import { pauseFor } from '../peers/retry.ts';
 import { isConnected } from '../peers/table.ts';
 import { submitProposal } from '../replica/proposals/proposals.ts';
 import { isLeading, partitionOf } from '../replica/replicas.ts';
@@ -77,12 +78,8 @@ export async function pause(
   reason: string,
 ): Promise<void> {
   const { control, limits } = operation;
-  const { tickMs, electionMs, clock } = control.settings;
-  const restMs = Math.max(0, limits.deadlineMs - nowMs(control));
-  const pauseMs = Math.min(restMs, Math.max(tickMs, electionMs / 10));
-  await waited<void>(limits, (wait) => {
-    clock.setTimer(pauseMs, () => wait.succeed());
-  });
+  const { tickMs, electionMs } = control.settings;
+  await pauseFor(control, limits, Math.max(tickMs, electionMs / 10));
   if (isOver(operation)) throw timedOut(operation, partition, reason);
   checkRunning(control);
 }

@@ -10,7 +10,7 @@ import {
 } from '../../base/errors.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
 import { checkOpen } from '../shared/call-options.ts';
-import { nowMs } from '../shared/context.ts';
+import { nowMs, type Shared } from '../shared/context.ts';
 import { type WaitLimits, waited } from '../shared/wait.ts';
 import type { Peers } from './context.ts';
 
@@ -114,18 +114,32 @@ export async function poll<Result>(
  * @param count of the pauses before this one
  * @throws ABORTED
  */
-export async function backOff(peers: Peers, limits: WaitLimits, count: number): Promise<void> {
-  const { clock, electionMs } = peers.settings;
-  const restMs = Math.max(0, limits.deadlineMs - nowMs(peers));
-  const pauseMs = Math.min(firstPauseMs * 2 ** count, electionMs / 4, restMs);
-  await waited<void>(limits, (wait) => {
+export function backOff(peers: Peers, limits: WaitLimits, count: number): Promise<void> {
+  const pauseMs = Math.min(firstPauseMs * 2 ** count, peers.settings.electionMs / 4);
+  return pauseFor(peers, limits, pauseMs, peers.sleepers);
+}
+
+/**
+ * Waits for `pauseMs`, or until the deadline.
+ *
+ * @param sleepers has a function that ends the pause, for as long as the pause lasts
+ * @throws ABORTED
+ */
+export function pauseFor(
+  shared: Shared,
+  limits: WaitLimits,
+  pauseMs: number,
+  sleepers?: Set<() => void>,
+): Promise<void> {
+  const restMs = Math.max(0, limits.deadlineMs - nowMs(shared));
+  return waited(limits, (wait) => {
     const wake = (): void => {
-      peers.sleepers.delete(wake);
+      sleepers?.delete(wake);
       timer.cancel();
       wait.succeed();
     };
-    const timer = clock.setTimer(pauseMs, wake);
-    peers.sleepers.add(wake);
+    const timer = shared.settings.clock.setTimer(Math.min(pauseMs, restMs), wake);
+    sleepers?.add(wake);
   });
 }
 
