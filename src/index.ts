@@ -8,13 +8,13 @@ export {
   FreeKommanderError as KommanderError,
   isKommanderError,
 } from './base/errors.ts';
-export { hashOfKey } from './cluster/hash-ranges.ts';
 export {
   type CrashReport as EvidenceBundle,
   type CrashReportFailure as EvidenceFailure,
   parseCrashReport as parseEvidence,
 } from './node/replica/crash-reports/crash-report-file.ts';
 export { findingsMetric } from './node/services/metrics/collecting.ts';
+export { hashOfKey } from './node/services/routing/route.ts';
 export type {
   BalanceReport,
   BalanceSettings,

@@ -1,5 +1,5 @@
-// What sending a stored snapshot needs on either node, the leader (`snapshot-sending.ts`) or a member that sends on
-// its behalf (`snapshot-serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
+// What sending a stored snapshot needs on either node, the leader (`sending.ts`) or a member that sends on
+// its behalf (`serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
 
 import { crc32 } from 'node:zlib';
 import { isKommanderError } from '../../../base/errors.ts';

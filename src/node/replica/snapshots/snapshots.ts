@@ -1,8 +1,8 @@
 // Checkpoints and snapshots (§7). A checkpoint is a log entry. When a replica applies it, it stores the state
 // machine's state as a snapshot, makes that the base of the stored log, and compacts the log below it, except for a
 // tail that serves slow followers. The order is safe against crashes: first the snapshot is complete and synced, then
-// the base refers to it, and only when the base is durable are older snapshots removed. `snapshot-sending.ts` and
-// `snapshot-receiving.ts` transfer snapshots between replicas.
+// the base refers to it, and only when the base is durable are older snapshots removed. `sending.ts` and
+// `receiving.ts` transfer snapshots between replicas.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';

@@ -49,7 +49,7 @@ export interface NodeRanges<Partition> {
   readonly eager: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
   readonly retired: Set<Partition>;
-  /** The replicas with a borrowed base, each with the source of its split (`ranges/splitSources.ts`). */
+  /** The replicas with a borrowed base, each with the source of its split (`ranges/splitting.ts`). */
   readonly splitSources: Map<Partition, Partition>;
   /** When the snapshots of steps in memory are due. */
   storeAtTick: number | undefined;

@@ -38,6 +38,9 @@ import { probed, writeProbe } from '../../shared/telemetry/probes.ts';
 import { writeOnce } from '../sessions/sessions.ts';
 import type { Services } from '../state/context.ts';
 
+/** The package's entry exports it from here, because the entry may not import `cluster`. */
+export { hashOfKey };
+
 /** @throws INVALID_ARGUMENT */
 export function routeOf(services: Services, key: unknown): Route {
   return new KeyRoute(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));

@@ -1,5 +1,5 @@
 // The genesis record, which every first member of a cluster accepts, and the members that have accepted it, each with
-// the nonce of its data directory. `genesis.ts` exchanges this state between nodes.
+// the nonce of its data directory. `control/gossip` exchanges this state between nodes.
 
 import { createHash } from 'node:crypto';
 import { must } from '../../../base/assert.ts';
