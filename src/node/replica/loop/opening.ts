@@ -1,4 +1,4 @@
-// Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
+// Opens the partitions of a node with their state machines: the stored partitions at the start, and new partitions while the node runs.
 
 import { invalidOption } from '../../../base/errors.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -26,7 +26,7 @@ export function openStored(replicas: Replicas, stored: StoredPartition): Partiti
   return partition;
 }
 
-/** Opens a new partition. If the application gives it no state machine, only this replica stops. */
+/** Opens a new partition. If the application gives no state machine, only this replica stops. */
 export function openAdded(replicas: Replicas, stored: StoredPartition): Partition {
   try {
     return openStored(replicas, stored);
@@ -63,7 +63,7 @@ function openOne(
     machine,
     partitionCount: replicas.cluster.map.entries.size + 1,
     firstReadContext: replicas.node.nextRequestId,
-    // A generator takes 300 bytes.
+    // A generator of random numbers takes 300 bytes, so many partitions share one.
     random: isCrowded(replicas)
       ? replicas.random
       : seededRandom(replicas.random.below(0x7fff_ffff)),
@@ -71,7 +71,7 @@ function openOne(
   });
 }
 
-/** A partition's stored log, as its core sees it. A class, because closures would take ten times the memory. */
+/** A stored log as its core sees it. Closures would take ten times the memory of this class. */
 class StoredLog implements LogStorage, PageSource {
   readonly #replicas: Replicas;
   readonly #partitionId: PartitionId;
@@ -108,8 +108,8 @@ class StoredLog implements LogStorage, PageSource {
 }
 
 /**
- * For a whole log that a gap has moved up, and that no state can stand in for: the snapshot without a state which tells a
- * new replica where the entries begin.
+ * A snapshot without a state, which tells a new replica at which index the entries begin. It exists
+ * only if a gap has moved the whole log up, and the state machine takes no snapshots.
  */
 function beginningOf(
   replicas: Replicas,
