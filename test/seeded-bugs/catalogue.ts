@@ -238,7 +238,7 @@ export const seededBugs: readonly SeededBug[] = [
       {
         function: 'produceState',
         beside: 'takeDueSnapshot',
-        change: { condition: 'never', at: 3 },
+        change: { condition: 'never', at: 2 },
       },
     ],
   },

@@ -18,6 +18,7 @@ import { layOutRun } from '../../ports/run.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { propose } from '../../raft/raft.ts';
 import { type Entry, payloadOf, Role } from '../../raft/types.ts';
+import { wantCheckpoint } from '../replica/snapshots/checkpoints.ts';
 import type { Partition } from '../replica/state/partition.ts';
 import { markDirty } from '../replica/turns.ts';
 import { decodePayload, OutgoingPayload, typeBytes } from '../shared/formats/payload.ts';
@@ -72,7 +73,7 @@ function applyMapCommand(
   }
   setSystem(control, { ...control.system.state, map });
   if (map.version % mapVersionsPerCheckpoint === 0 && control.settings.checkpointEntries > 0)
-    control.replicas.checkpoints.due.add(system);
+    wantCheckpoint(control.replicas, system);
   return map;
 }
 

@@ -70,6 +70,12 @@ const anAdapter: TestRule = {
 
 export const labelsRule: string = `a list of up to ${mapLimits.labelsMax} different names, each of ${nodeIdRule}`;
 
+/** The defaults of `checkpointEntries` and `checkpointBytes`. They are also the measure of a log where an option is 0. */
+export const usualCheckpoint: { readonly entries: number; readonly bytes: number } = {
+  entries: 250_000,
+  bytes: servedRows.checkpointBytes.byDefault,
+};
+
 export const nodeOptionTable: OptionTable<CheckedOptions> = {
   nodeId: { ...aName, isRequired: true },
   listen: { ...anEndpoint(0), isRequired: true },
@@ -131,14 +137,14 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   sessionsMax: servedRows.sessionsMax,
   holdGeneration: servedRows.holdGeneration,
   checkpointBytes: servedRows.checkpointBytes,
-  checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: 250_000 },
+  checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: usualCheckpoint.entries },
   trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
   trailingBytes: {
     min: 0,
     max: tib,
     // As much as is kept before a checkpoint. An explicit `trailingEntries` lifts this limit, so that the number is exact.
     deriveDefault: ({ checkpointBytes }, given) =>
-      given.trailingEntries === undefined ? checkpointBytes || 64 * mib : tib,
+      given.trailingEntries === undefined ? checkpointBytes || usualCheckpoint.bytes : tib,
   },
   snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },
   snapshotBytesPerSecond: { min: 64 * kib, max: tib, byDefault: 64 * mib },

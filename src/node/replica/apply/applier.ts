@@ -4,16 +4,8 @@
 
 import { decodeConfChange } from '../../../raft/conf-change.ts';
 import { applyConfChange } from '../../../raft/raft.ts';
-import type { StorageApply } from '../../../raft/ready.ts';
-import {
-  type Entry,
-  EntryKind,
-  type LogIndex,
-  payloadOf,
-  type Snapshot,
-} from '../../../raft/types.ts';
+import { type Entry, type LogIndex, payloadOf, type Snapshot } from '../../../raft/types.ts';
 import { originalEntries, originalIndex } from '../../shared/formats/gaps.ts';
-import { payloadType } from '../../shared/formats/payload.ts';
 import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
@@ -35,41 +27,11 @@ import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import { firstRangeState } from '../state/ranges.ts';
+import { firstRangeState, noteRange } from '../state/ranges.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import { enterStage, resumeAfter } from './stages.ts';
 import { trimCache } from './tail-cache.ts';
-
-/** Queues the committed entries of a `Ready`. */
-export function enqueueApply(
-  replicas: Replicas,
-  partition: Partition,
-  request: StorageApply,
-): void {
-  const { units } = partition.applying;
-  const { entries, response } = request;
-  let from = 0;
-  for (let at = 0; at < entries.length; at++) {
-    const special = specialUnit(entries[at] as Entry);
-    if (special === undefined) continue;
-    if (from < at) units.push({ kind: 'entries', entries: entries.slice(from, at) });
-    units.push(special);
-    from = at + 1;
-  }
-  if (from < entries.length)
-    units.push({ kind: 'entries', entries: from === 0 ? entries : entries.slice(from) });
-  units.push({ kind: 'done', response });
-  replicas.turns.toApply.add(partition);
-}
-
-function specialUnit(entry: Entry): ApplyUnit | undefined {
-  if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
-  if (entry.start === entry.end) return { kind: 'empty', entry };
-  if (!isSystemType(entry)) return undefined;
-  const type = payloadType(entry);
-  return type === systemTypes.ledger ? undefined : { kind: 'system', entry, type };
-}
 
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
 export function runApplier(replicas: Replicas, partition: Partition): void {
@@ -244,8 +206,11 @@ export async function restoreApplied(
   if (partition.ranging.copying !== undefined) await partition.ranging.copying;
   const { stage } = partition.applying;
   enterStage(partition.applying, 'restoring');
-  partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
-  partition.ranging.sinceIndex = snapshot.index;
+  noteRange(
+    partition.ranging,
+    descriptorOf(snapshot.data)?.range ?? firstRangeState,
+    snapshot.index,
+  );
   await restoreState(replicas, partition, snapshot);
   enterStage(partition.applying, stage);
   endSnapshotHold(replicas, partition, storedName(snapshot.data));
@@ -275,21 +240,18 @@ function finish(
 }
 
 function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
-  partition.applying.lastApplied = Math.max(partition.applying.lastApplied, index);
+  const { applying } = partition;
+  applying.lastApplied = Math.max(applying.lastApplied, index);
   noteChanged(replicas, partition);
   settleReads(partition);
   wakeFeeds(partition);
   settleMembershipWaits(replicas, partition);
-  if (
-    partition.applying.isRestored ||
-    partition.applying.lastApplied < partition.applying.restoreThroughIndex
-  )
-    return;
-  partition.applying.isRestored = true;
+  if (applying.isRestored || applying.lastApplied < applying.restoreThroughIndex) return;
+  applying.isRestored = true;
   // The pages read for the restart are no longer needed; an idle partition should use little memory.
   partition.pages.clear();
   replicas.events.emit('restoreFinished', {
     partitionId: partition.id,
-    lastApplied: partition.applying.lastApplied,
+    lastApplied: applying.lastApplied,
   });
 }

@@ -1,7 +1,7 @@
 // Gives the application's entries to its state machine and its listeners, and collects the results. One call of `apply` takes
 // plain entries and the commands of sessions and tickets alike.
 
-import { KommanderError } from '../../../base/errors.ts';
+import type { KommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -13,6 +13,7 @@ import { payloadDataStart, payloadTimestamp, payloadType } from '../../shared/fo
 import { applyToLedger } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { machineFailed } from './machine-failed.ts';
 
 /** Takes one result per entry, or nothing. It is not called once the node is closed. */
 type Done = (results: readonly unknown[] | undefined) => void;
@@ -178,8 +179,5 @@ function applyFailed(
 ): KommanderError {
   const from = entries[0]?.index;
   const to = entries.at(-1)?.index;
-  return new KommanderError(
-    `the state machine of partition ${partition.id} failed on entries ${from} to ${to}, and the replica stopped; fix the state machine, then restart the node`,
-    { code: 'APPLY_FAILED', details: { partitionId: partition.id, from, to }, cause },
-  );
+  return machineFailed(partition, `failed on entries ${from} to ${to}`, cause, { from, to });
 }

@@ -67,15 +67,8 @@ function enterWrite(
 ): Receipt {
   const { id, isBatch } = write;
   const ticket = write.kind === 'prepare' ? openTicket(ledger, write, place) : undefined;
-  const receipt = {
-    place,
-    sinceIndex: place.index,
-    id,
-    ticket,
-    decision: undefined,
-    isBatch,
-    results,
-  };
+  const sinceIndex = place.index;
+  const receipt = { place, sinceIndex, id, ticket, decision: undefined, isBatch, results };
   keep(ledger, receipt);
   return receipt;
 }
@@ -98,22 +91,12 @@ function openTicket(
 
 function decide(
   ledger: Ledger,
-  {
-    ticket,
-    decision,
-    isBatch = false,
-  }: { readonly ticket: string; readonly decision: Decision; readonly isBatch?: boolean },
+  decided: { readonly ticket: string; readonly decision: Decision; readonly isBatch?: boolean },
   { place, results }: Applied,
 ): Receipt {
-  const receipt = {
-    place,
-    sinceIndex: place.index,
-    id: undefined,
-    ticket,
-    decision,
-    isBatch,
-    results,
-  };
+  const { ticket, decision, isBatch = false } = decided;
+  const sinceIndex = place.index;
+  const receipt = { place, sinceIndex, id: undefined, ticket, decision, isBatch, results };
   ledger.open.delete(ticket);
   keep(ledger, receipt);
   return receipt;

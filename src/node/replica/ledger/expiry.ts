@@ -51,11 +51,10 @@ function review(replicas: Replicas, partition: Partition, ledger: Ledger): void 
   const requests = dueRequests(replicas, ledger, expiry);
   if (requests.length === 0) return;
   ledger.isExpiring = true;
-  void Promise.all(requests.map((request) => proposeExpiry(replicas, partition, request))).then(
-    () => {
-      ledger.isExpiring = false;
-    },
-  );
+  const proposed = requests.map((request) => proposeExpiry(replicas, partition, request));
+  void Promise.all(proposed).then(() => {
+    ledger.isExpiring = false;
+  });
 }
 
 /**
@@ -69,18 +68,14 @@ function dueRequests(
 ): (Expiry | LedgerRequest)[] {
   const now = replicas.time.hybrid.now();
   const open = [...ledger.open.values()];
-  const overdue = open.filter((ticket) => isOverdue(replicas, ticket, now));
+  const overdue = new Set(open.filter((ticket) => isOverdue(replicas, ticket, now)));
   const passed = open.filter(({ deadline }) => deadline <= now);
   const hasAged =
     expiry.throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
-  const isHarmless = passed.every((ticket) => isOverdue(replicas, ticket, now));
+  const isHarmless = passed.every((ticket) => overdue.has(ticket));
   if (isHarmless && (hasAged || passed.length > 0)) return [expiry];
-  return overdue.map(({ ticket }) => ({
-    kind: 'decide',
-    ticket,
-    decision: 'rolledBack',
-    ...noCommands,
-  }));
+  const rollBack = { kind: 'decide', decision: 'rolledBack', ...noCommands } as const;
+  return [...overdue].map(({ ticket }) => ({ ...rollBack, ticket }));
 }
 
 /** Forgets what was `sessionMs` old when the grace began. */

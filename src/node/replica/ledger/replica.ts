@@ -32,6 +32,12 @@ interface AppliedEntry {
   readonly ownResults: readonly unknown[] | undefined;
 }
 
+interface LedgerSplit {
+  readonly entry: Entry;
+  /** Its `range` goes to the target. */
+  readonly step: { readonly range: Hashes };
+}
+
 /** Applies an entry whose commands the state machine has had. */
 export function applyToLedger(
   replicas: Replicas,
@@ -89,10 +95,25 @@ export async function restoreLedger(
 export function ledgerAfterSplit(
   source: Partition,
   half: 'source' | 'target',
-  { entry, step }: { readonly entry: Entry; readonly step: { readonly range: Hashes } },
+  { entry, step }: LedgerSplit,
 ): Ledger | undefined {
   if (!isInUse(source.ledger)) return undefined;
   return halfOf(source.ledger, half, { place: placeOf(source, entry), range: step.range });
+}
+
+/** Gives `heir`, which is the source of a split or its target, its half of the source's ledger. */
+export function splitLedger(
+  replicas: Replicas,
+  source: Partition,
+  heir: Partition,
+  split: LedgerSplit,
+): void {
+  heir.ledger = ledgerAfterSplit(source, heir === source ? 'source' : 'target', split);
+  if (heir.ledger !== undefined) replicas.ledgerWork.expiring.add(heir.id);
+}
+
+export function dropLedger(partition: Partition): void {
+  partition.ledger = undefined;
 }
 
 /** Adds the ledger of a merge's source to the target's. */

@@ -6,9 +6,8 @@ import { reportUnreachable } from '../../../raft/raft.ts';
 import { failCalls } from '../../peers/calls.ts';
 import { noteDisconnected } from '../../peers/contact.ts';
 import { failForwardsTo } from '../proposals/forwarded.ts';
+import { endSnapshotTransfers } from '../snapshots/pieces.ts';
 import { endSnapshotReceives } from '../snapshots/receiving.ts';
-import { endSnapshotSends } from '../snapshots/sending.ts';
-import { endSnapshotServes } from '../snapshots/serving.ts';
 import type { Replicas } from '../state/context.ts';
 import { guard, markDirty } from '../turns.ts';
 
@@ -28,7 +27,6 @@ export function losePeer(replicas: Replicas, peer: NodeId): void {
 
 /** Ends the transfers of snapshots to and from the peer. */
 export function endTransfers(replicas: Replicas, peer: NodeId): void {
-  endSnapshotSends(replicas, peer);
-  endSnapshotServes(replicas, peer);
+  endSnapshotTransfers(replicas, peer);
   endSnapshotReceives(replicas, peer);
 }

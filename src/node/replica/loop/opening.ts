@@ -9,7 +9,7 @@ import { storageReady } from '../../../raft/raft.ts';
 import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../../../raft/types.ts';
 import { ownReplicaId } from '../../peers/members.ts';
 import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
-import { machineFailed } from '../ranges/range-machine.ts';
+import { machineFailed } from '../apply/machine-failed.ts';
 import { isCrowded, registerPartition } from '../replicas.ts';
 import { seeksLongerLog } from '../snapshots/longer-logs.ts';
 import { wantSnapshot } from '../snapshots/snapshots.ts';

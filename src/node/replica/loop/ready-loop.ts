@@ -5,7 +5,8 @@
 import { hasReady, takeReady } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
 import { drainProposals } from '../appending/appending.ts';
-import { enqueueApply, runApplier } from '../apply/applier.ts';
+import { runApplier } from '../apply/applier.ts';
+import { enqueueApply } from '../apply/units.ts';
 import { noteSoftState } from '../leadership/leadership.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
 import { noteReadState, requestReadIndex } from '../reads/reads.ts';

@@ -15,7 +15,7 @@ import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { endSnapshotReceive } from '../snapshots/receiving.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
-import { forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
+import { adoptSnapshot, forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
 import { isApplierBusy } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLogDropped, type Partition } from '../state/partition.ts';
@@ -136,7 +136,7 @@ async function dropState(replicas: Replicas, partition: Partition): Promise<void
   const { snapshots } = partition;
   await snapshots.receiving;
   if (replicas.node.state !== 'running') return;
-  if (snapshots.draft !== undefined) snapshots.names.add(snapshots.draft);
+  if (snapshots.draft !== undefined) adoptSnapshot(partition, snapshots.draft);
   sweepSnapshots(replicas, partition);
   await emptyMachine(replicas, partition).catch((error: unknown) => {
     replicas.observe({

@@ -36,15 +36,14 @@ export async function takeSource(
     source.ranging.applied.version === version && !isRestoring(source.applying);
   if (storedVersion(source) !== version) await replicas.ranges.restoreNow?.(source);
   else if (replicas.node.isReplaying || !canCopy(source, target) || !isInMemory())
-    return readSource(replicas, { source, target }, merge);
+    return readSource(replicas, { ...merge, source, target });
   assert(isInMemory(), sourceRule);
-  await copySource(replicas, { source, target }, merge);
+  await copySource(replicas, { ...merge, source, target });
 }
 
 async function copySource(
   replicas: Replicas,
-  { source, target }: Sides,
-  { step, index }: Merge,
+  { source, target, step, index }: Merge & Sides,
 ): Promise<void> {
   if (isInUse(source.ledger)) mergeLedger(replicas, target, { ledger: source.ledger, index });
   const copying = copyRange(replicas, { source, target }, step);
@@ -54,18 +53,15 @@ async function copySource(
 
 async function readSource(
   replicas: Replicas,
-  { source, target }: Sides,
-  { step, index }: Merge,
+  { source, target, step, index }: Merge & Sides,
 ): Promise<void> {
-  const stored = must(source.storage.durableBase?.stored, 'a sealed state is a snapshot');
-  const part = must(
-    partOf(source.storage.durableBase, machinePart),
-    'a sealed state has that of its machine',
-  );
+  const { durableBase } = source.storage;
+  const stored = must(durableBase?.stored, 'a sealed state is a snapshot');
+  const part = must(partOf(durableBase, machinePart), 'a sealed state has that of its machine');
   // The hold spans the reads of the ledger and of the state.
   holdSnapshot(source, stored.name);
   try {
-    const ledger = await storedLedger(replicas, source, source.storage.durableBase);
+    const ledger = await storedLedger(replicas, source, durableBase);
     if (ledger !== undefined) mergeLedger(replicas, target, { ledger, index });
     if (target.applying.machineIndex >= index) return;
     const reader = await openStored(replicas, source, stored);

@@ -23,51 +23,52 @@ import {
   type StateStream,
   StateStreamError,
 } from '../../shared/state-stream.ts';
+import { machineFailed } from '../apply/machine-failed.ts';
 import { holdApplying } from '../apply/stages.ts';
-import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
-import { takePostponedSnapshot } from '../snapshots/snapshots.ts';
-import { isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
+import { ledgerAfterSplit, ledgerBytes, splitLedger } from '../ledger/replica.ts';
+import { replaceBorrowedBase, takePostponedSnapshot } from '../snapshots/snapshots.ts';
+import { adoptSnapshot, isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
 import { type WrittenSnapshot, writeState } from '../snapshots/writing.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
-import { enqueueBase, enqueueCommit } from '../storage/queue.ts';
+import { enqueueCommit } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './in-memory.ts';
-import { copyRange, machineFailed, type Sides } from './range-machine.ts';
+import type { Sides } from './range-machine.ts';
+import { copyRange } from './range-machine.ts';
 
-interface Split {
+interface SplitEntry {
   readonly entry: Entry;
   readonly step: Extract<RangeStep, { readonly kind: 'split' }>;
 }
+
+type Split = SplitEntry & Sides;
 
 /** Resolves when the source may forget the range: the target's state is safe here, or is not needed here. */
 export async function seedTarget(
   replicas: Replicas,
   source: Partition,
-  split: Split,
+  applied: SplitEntry,
 ): Promise<void> {
-  const { targetId } = split.step;
+  const { targetId } = applied.step;
   if (isHostStopped(replicas)) return;
   const known = replicas.partitions.get(targetId);
   if (known !== undefined && isBorrowed(known.storage.durableBase))
-    return seedAgain(replicas, { source, target: known }, split);
+    return seedAgain(replicas, { ...applied, source, target: known });
   // A replica that was added later passes the splits of the past.
-  if (!isMember(membersOf(split), source.raft.id) || isRetired(replicas.cluster.map, targetId))
+  if (!isMember(membersOf(applied), source.raft.id) || isRetired(replicas.cluster.map, targetId))
     return;
   const target = known ?? addPartition(replicas, targetId);
   if (target.storage.durableBase !== undefined) return;
-  const seed = canSplitInMemory(replicas, { source, target }, split) ? seedInMemory : seedFromDisk;
-  await seed(replicas, { source, target }, split);
+  const split = { ...applied, source, target };
+  const seed = canSplitInMemory(replicas, split) ? seedInMemory : seedFromDisk;
+  await seed(replicas, split);
 }
 
-function canSplitInMemory(
-  replicas: Replicas,
-  { source, target }: Sides,
-  { entry }: Split,
-): boolean {
+function canSplitInMemory(replicas: Replicas, { source, target, entry }: Split): boolean {
   // A snapshot from the leader may be replacing the source's log.
   if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
   if (source.stopped !== undefined || target.stopped !== undefined) return false;
@@ -76,11 +77,8 @@ function canSplitInMemory(
 }
 
 /** The target begins with a borrowed base, and stores its state while it serves. */
-async function seedInMemory(
-  replicas: Replicas,
-  { source, target }: Sides,
-  split: Split,
-): Promise<void> {
+async function seedInMemory(replicas: Replicas, split: Split): Promise<void> {
+  const { source, target } = split;
   // Before the target's base: a restart that finds this base must apply the split again.
   void enqueueCommit(replicas, source);
   const parts = [{ name: borrowedPart, byteLength: 0 }];
@@ -88,30 +86,25 @@ async function seedInMemory(
     seedLog(target.raft, baseOf(replicas, split, { stored: undefined, parts })),
   );
   void enqueueCommit(replicas, source, { behind: target }).then(() =>
-    leadAfterSplit(replicas, { source, target }, split.entry.term),
+    leadAfterSplit(replicas, split, split.entry.term),
   );
-  await holdApplying(replicas, target, 'awaitingSplit', () =>
-    copyToTarget(replicas, { source, target }, split),
-  );
+  await holdApplying(replicas, target, 'awaitingSplit', () => copyToTarget(replicas, split));
 }
 
 /** @throws APPLY_FAILED */
-function copyToTarget(replicas: Replicas, { source, target }: Sides, split: Split): Promise<void> {
+function copyToTarget(replicas: Replicas, split: Split): Promise<void> {
+  const { source, target } = split;
   replicas.ranges.splitSources.set(target, source);
-  target.ledger = ledgerAfterSplit(source, 'target', split);
-  if (target.ledger !== undefined) replicas.ledgerWork.expiring.add(target.id);
-  return copyRange(replicas, { source, target }, split.step);
+  splitLedger(replicas, source, target, split);
+  return copyRange(replicas, split, split.step);
 }
 
-async function seedFromDisk(
-  replicas: Replicas,
-  { source, target }: Sides,
-  split: Split,
-): Promise<void> {
-  const written = await storeRange(replicas, { source, target }, split);
+async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
+  const { source, target } = split;
+  const written = await storeRange(replicas, split);
   if (isHostStopped(replicas)) return;
   if (written !== undefined) {
-    target.snapshots.names.add(written.stored.name);
+    adoptSnapshot(target, written.stored.name);
     // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
     guard(replicas, target, () => seedLog(target.raft, baseOf(replicas, split, written)));
     sweepSnapshots(replicas, target);
@@ -119,24 +112,19 @@ async function seedFromDisk(
   if (isRetired(replicas.cluster.map, target.id)) return;
   await enqueueCommit(replicas, source, { behind: target });
   if (target.stopped !== undefined && target.storage.baseIndex === 0) throw target.stopped;
-  leadAfterSplit(replicas, { source, target }, split.entry.term);
+  leadAfterSplit(replicas, split, split.entry.term);
 }
 
 /** At a start: the target had not stored its state yet. It keeps its log. */
-async function seedAgain(
-  replicas: Replicas,
-  { source, target }: Sides,
-  split: Split,
-): Promise<void> {
+async function seedAgain(replicas: Replicas, split: Split): Promise<void> {
+  const { source, target } = split;
   // This needs no room on the disk.
-  if (canCopy(source, target)) return copyToTarget(replicas, { source, target }, split);
-  const written = await storeRange(replicas, { source, target }, split);
+  if (canCopy(source, target)) return copyToTarget(replicas, split);
+  const written = await storeRange(replicas, split);
   if (target.stopped !== undefined) throw target.stopped;
   if (written === undefined) return;
-  const base = baseOf(replicas, split, written);
-  target.snapshots.names.add(written.stored.name);
-  target.snapshots.latest = base;
-  enqueueBase(replicas, target, { base });
+  adoptSnapshot(target, written.stored.name);
+  replaceBorrowedBase(replicas, target, baseOf(replicas, split, written));
   await enqueueCommit(replicas, source);
 }
 
@@ -165,7 +153,7 @@ function baseOf(
   return { index, term, confState: membersOf(split), data };
 }
 
-function membersOf({ step: { voters, learners } }: Split): ConfState {
+function membersOf({ step: { voters, learners } }: SplitEntry): ConfState {
   return { ...emptyConfState, voters, learners };
 }
 
@@ -187,8 +175,7 @@ export function awaitedParent(replicas: Replicas, partition: Partition): Partiti
 /** Tries until the disk takes it, because the log cannot continue before. @returns undefined if it is no longer needed */
 async function storeRange(
   replicas: Replicas,
-  { source, target }: Sides,
-  { entry, step }: Split,
+  { source, target, entry, step }: Split,
 ): Promise<WrittenSnapshot | undefined> {
   const name = `p${target.id}-i${entry.index}-t${entry.term}-split`;
   const isOver = (): boolean =>

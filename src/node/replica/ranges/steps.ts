@@ -7,16 +7,19 @@ import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { isHostStopped } from '../../shared/context.ts';
 import { originalEntry } from '../../shared/formats/gaps.ts';
+import { machineFailed } from '../apply/machine-failed.ts';
+import { enqueueNext, noteMachineAt } from '../apply/units.ts';
 import { moveOf } from '../feed/moves.ts';
-import { ledgerAfterSplit } from '../ledger/replica.ts';
+import { splitLedger } from '../ledger/replica.ts';
 import { settleApplied } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { noteRange } from '../state/ranges.ts';
 import { enqueueCommit } from '../storage/queue.ts';
 import { sealedSource, stepIn } from './fence.ts';
 import { canCopy } from './in-memory.ts';
 import { takeSource } from './merging.ts';
-import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
+import { missingMethods, replaceRange } from './range-machine.ts';
 import { noteRangeStored } from './screening.ts';
 import { seedTarget } from './splitting.ts';
 import { storeSoon } from './storing.ts';
@@ -51,7 +54,7 @@ export async function tryApplyStep(
     if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
     if (step.kind === 'split') await replaceRange(replicas, partition, step);
     else await takeSource(replicas, partition, { step, index: entry.index });
-    applying.machineIndex = entry.index;
+    noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
     // The ledger is not in that store.
     await takeSource(replicas, partition, { step, index: entry.index });
@@ -59,11 +62,9 @@ export async function tryApplyStep(
     // From then on, the log stands in for a snapshot of the final state.
     await enqueueCommit(replicas, partition);
   }
-  if (step.kind === 'split')
-    partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
+  if (step.kind === 'split') splitLedger(replicas, partition, partition, { entry, step });
   const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
-  ranging.applied = { version: step.version, sealedFor, isEmptied: false };
-  ranging.sinceIndex = stored.index;
+  noteRange(ranging, { version: step.version, sealedFor, isEmptied: false }, stored.index);
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // During a restart, a machine with its own store may already lack the keys of a later split: `storeRanges` does it then.
@@ -76,6 +77,5 @@ function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): v
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)
     noteRangeStored(replicas, partition);
   else if (step.kind !== 'seal' && canCopy(partition)) storeSoon(replicas);
-  else if (step.kind !== 'split')
-    partition.applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
+  else if (step.kind !== 'split') enqueueNext(partition, { kind: 'snapshot', why: 'checkpoint' });
 }

@@ -4,15 +4,14 @@
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import { hasContact } from '../../peers/contact.ts';
-import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { usualCheckpoint } from '../../shared/options.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { CatchUp } from '../state/snapshots/snapshots.ts';
+import { lastSnapshotBytes } from './stored.ts';
 
 /** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */
 const keptIntervalsMax = 8;
-/** Stands for `checkpointBytes` where that is 0. */
-const defaultIntervalBytes = 67_108_864;
 /** Election timeouts for which such a follower may be silent: restoring a large state may block its process. */
 const silentElectionsMax = 30;
 /** Checkpoints whose place in the log is remembered. */
@@ -107,9 +106,7 @@ function bytesAfter({ retention }: Partition, index: LogIndex): number {
   return retention.appliedBytes - (mark?.bytes ?? 0);
 }
 
-function growthBytesMax({ settings }: Replicas, { snapshots, storage }: Partition): number {
-  const last = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
-  const snapshotBytes = last?.stored?.byteLength ?? 0;
-  const intervalBytes = Math.max(settings.checkpointBytes || defaultIntervalBytes, snapshotBytes);
-  return keptIntervalsMax * intervalBytes;
+function growthBytesMax({ settings }: Replicas, partition: Partition): number {
+  const intervalBytes = settings.checkpointBytes || usualCheckpoint.bytes;
+  return keptIntervalsMax * Math.max(intervalBytes, lastSnapshotBytes(partition));
 }

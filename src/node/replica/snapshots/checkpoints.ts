@@ -7,13 +7,13 @@ import { entryBytesOf } from '../../../raft/log.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
 import type { CommitResult } from '../../shared/api/node.ts';
 import { nowMs, retryAtMs } from '../../shared/context.ts';
-import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { Wait } from '../../shared/wait.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { checkpointProposal } from '../state/proposals.ts';
 import { weighApplied } from './retention.ts';
+import { lastSnapshotBytes } from './stored.ts';
 
 /** Checkpoints that a node runs at a time; each may hold a whole state in memory. */
 const underWayMax = 2;
@@ -33,7 +33,12 @@ export function countApplied(
   checkpoints.entries += entries.length;
   checkpoints.bytes += bytes;
   weighApplied(replicas, partition, { index: entries.at(-1)?.index ?? 0, bytes });
-  if (isDue(replicas, partition)) replicas.checkpoints.due.add(partition);
+  if (isDue(replicas, partition)) wantCheckpoint(replicas, partition);
+}
+
+/** Makes a checkpoint due. The leader proposes it when the node has room for another one. */
+export function wantCheckpoint(replicas: Replicas, partition: Partition): void {
+  replicas.checkpoints.due.add(partition);
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
@@ -45,9 +50,7 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
   // Write at most one byte of snapshot per byte of log: a large state gets fewer checkpoints.
-  if (!isLong) return false;
-  const last = descriptorOf(partition.snapshots.latest?.data) ?? partition.storage.durableBase;
-  return bytes >= (last?.stored?.byteLength ?? 0);
+  return isLong && bytes >= lastSnapshotBytes(partition);
 }
 
 /**

@@ -1,25 +1,25 @@
-// What sending a stored snapshot needs on either node, the leader (`sending.ts`) or a member that sends on
-// its behalf (`serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
+// Sends the pieces of a stored snapshot within the node's rate limit, for the leader (`sending.ts`) or for a
+// member that sends on its behalf (`serving.ts`). Those two decide which piece is next.
 
 import { crc32 } from 'node:zlib';
+import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import {
   type FrameItem,
   Lane,
   type NodeId,
   type SnapshotIdentity,
-  type SnapshotPieceItem,
 } from '../../../ports/transport.ts';
+import type { Snapshot } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/context.ts';
-import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
-import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import type { Transfer } from '../state/snapshots/transfers.ts';
 import type { ReadPiece } from './piece-buffers.ts';
-import { giveBack } from './piece-buffers.ts';
-import { discarded, isStoreFailure } from './stored.ts';
+import { giveBack, readPiece } from './piece-buffers.ts';
+import { discarded, endSnapshotHold, holdSnapshot, isStoreFailure, openStored } from './stored.ts';
 
 /**
  * How much of the rate may be used in one burst. A long burst blocks the event loops and disks of both nodes, so
@@ -37,75 +37,101 @@ export function isSame(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
   return a.index === b.index && a.byteLength === b.byteLength && a.checksum === b.checksum;
 }
 
-/** Milliseconds, rounded up, until the rate limit allows another piece; 0 if it does now. */
-export function rateWaitMs(replicas: Replicas): number {
-  const {
-    snapshots: { allowance },
-    settings,
-  } = replicas;
-  const perMs = settings.snapshotBytesPerSecond / 1_000;
-  const now = nowMs(replicas);
-  const bytesMax = Math.max(2 * pieceBytesMax, burstMsMax * perMs);
-  allowance.bytes = Math.min(bytesMax, allowance.bytes + (now - allowance.atMs) * perMs);
-  allowance.atMs = now;
-  return Math.max(0, Math.ceil((pieceBytesMax - allowance.bytes) / perMs));
+/** What differs between the transfers of a leader and those on its behalf. */
+export interface TransferRules<Kind extends Transfer> {
+  readonly isWanted: (transfer: Kind) => boolean;
+  readonly hasNext: (replicas: Replicas, transfer: Kind) => boolean;
+  /** Resolves with whether the next piece may follow at once. */
+  readonly sendNext: (replicas: Replicas, transfer: Kind) => Promise<boolean>;
+  /** Ends a transfer whose snapshot cannot be read. */
+  readonly fail: (replicas: Replicas, transfer: Kind) => void;
 }
 
-/**
- * @returns whether the piece was queued; if not, the outbox is full or the connection lost, and the next tick retries
- */
-export function sendPiece(
-  replicas: Replicas,
+/** Begins a transfer, which holds its snapshot until `endTransfer`. */
+export function beginTransfer(
+  partition: Partition,
   peer: NodeId,
-  { bytes, buffer }: ReadPiece,
-  place: Pick<SnapshotPieceItem, 'partitionId' | 'snapshot' | 'offset'>,
-): boolean {
-  const item: SnapshotPieceItem = {
-    kind: 'snapshotPiece',
-    ...place,
-    bytes,
-    checksum: crc32(bytes),
+  { index, data }: Snapshot,
+): Transfer {
+  const stored = descriptorOf(data)?.stored;
+  const identity = { index, byteLength: stored?.byteLength ?? 0, checksum: stored?.checksum ?? 0 };
+  holdSnapshot(partition, stored?.name);
+  return {
+    partition,
+    peer,
+    stored,
+    identity,
+    reader: undefined,
+    isPumping: false,
+    isEnded: false,
+    timer: undefined,
   };
-  const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
-  if (
-    !replicas.peers.transport.send(peer, Lane.snapshot, frame, () =>
-      giveBack(replicas.snapshots.idleBuffers, buffer),
-    )
-  ) {
-    giveBack(replicas.snapshots.idleBuffers, buffer);
-    return false;
-  }
-  replicas.snapshots.allowance.bytes -= bytes.byteLength;
-  return true;
 }
 
-/**
- * Reports a stored snapshot that could not be read, and stops offering it to peers. Read errors are treated like a
- * wrong checksum: a bad sector does not recover either.
- *
- * @throws `error` if it is not a read error
- */
-export function noteUnreadable(
+export function endTransfer(
   replicas: Replicas,
-  of: { readonly partition: Partition; readonly stored: NamedSnapshot | undefined },
-  error: unknown,
+  transfers: Map<string, Transfer>,
+  transfer: Transfer,
 ): void {
-  const { partition, stored } = of;
-  if (!isKommanderError(error, 'SNAPSHOT_CORRUPT') && !isStoreFailure(error)) throw error;
-  const fields = { partitionId: partition.id, snapshot: stored?.name, error };
-  replicas.observe({ level: 'error', name: 'snapshot-not-read', fields });
-  const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
-  if (isNewest) partition.snapshots.latest = undefined;
+  const { partition, peer, stored } = transfer;
+  assert(!transfer.isEnded, 'a transfer ends its hold once');
+  transfer.isEnded = true;
+  transfers.delete(keyOf(partition, peer));
+  transfer.timer?.cancel();
+  endSnapshotHold(replicas, partition, stored?.name);
+  if (!transfer.isPumping) void closeReader(replicas, transfer);
 }
 
-/** Closes the file if it is open. */
-export async function closeReader(
+/** Ends the transfers to `peer`, or all of them, after the connection was lost. The leader starts new ones after a reconnect. */
+export function endSnapshotTransfers(replicas: Replicas, peer?: NodeId): void {
+  for (const transfers of [replicas.snapshots.sends, replicas.snapshots.serves]) {
+    for (const transfer of transfers.values())
+      if (peer === undefined || transfer.peer === peer) endTransfer(replicas, transfers, transfer);
+  }
+}
+
+/** Sends as many pieces as the rules and the rate allow. */
+export function pump<Kind extends Transfer>(
   replicas: Replicas,
-  of: { reader: SnapshotReader | undefined },
-): Promise<void> {
-  const { reader } = of;
-  of.reader = undefined;
-  if (reader !== undefined) await discarded(replicas, reader.close());
+  transfer: Kind,
+  rules: TransferRules<Kind>,
+): void {
+  if (transfer.isPumping || transfer.isEnded || !rules.hasNext(replicas, transfer)) return;
+  transfer.isPumping = true;
+  sendPieces(replicas, transfer, rules)
+    .catch((error: unknown) => {
+      noteUnreadable(replicas, transfer, error);
+      if (!transfer.isEnded) rules.fail(replicas, transfer);
+    })
+    .catch((error: unknown) => replicas.loop.stopPartition(transfer.partition, error));
+}
+
+export async function readPieceOf(
+  replicas: Replicas,
+  transfer: Transfer,
+  offset: number,
+): Promise<ReadPiece> {
+  const stored = must(transfer.stored, 'only a stored snapshot has pieces');
+  transfer.reader ??= await openStored(replicas, transfer.partition, stored);
+  return await readPiece(replicas.snapshots.idleBuffers, transfer.reader, offset);
+}
+
+/** @returns false if the outbox is full or the connection lost; the next tick retries */
+export function trySendPiece(
+  replicas: Replicas,
+  { partition, peer, identity: snapshot }: Transfer,
+  { bytes, buffer }: ReadPiece,
+  offset: number,
+): boolean {
+  const { idleBuffers, allowance } = replicas.snapshots;
+  const place = { partitionId: partition.id, snapshot, offset };
+  const item: FrameItem = { kind: 'snapshotPiece', ...place, bytes, checksum: crc32(bytes) };
+  const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
+  const reuse = (): void => giveBack(idleBuffers, buffer);
+  const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, reuse);
+  if (isQueued) allowance.bytes -= bytes.byteLength;
+  else reuse();
+  return isQueued;
 }
 
 /** @returns whether the item was queued */
@@ -114,4 +140,58 @@ export function transmit(replicas: Replicas, peer: NodeId, lane: Lane, item: Fra
     timestamp: replicas.time.hybrid.now(),
     items: [item],
   });
+}
+
+async function sendPieces<Kind extends Transfer>(
+  replicas: Replicas,
+  transfer: Kind,
+  rules: TransferRules<Kind>,
+): Promise<void> {
+  try {
+    while (!transfer.isEnded && rules.hasNext(replicas, transfer)) {
+      const waitMs = rateWaitMs(replicas);
+      if (waitMs > 0) {
+        transfer.timer?.cancel();
+        transfer.timer = replicas.settings.clock.setTimer(waitMs, () => {
+          if (rules.isWanted(transfer)) pump(replicas, transfer, rules);
+        });
+        return;
+      }
+      if (!(await rules.sendNext(replicas, transfer))) return;
+    }
+  } finally {
+    transfer.isPumping = false;
+    if (transfer.isEnded) await closeReader(replicas, transfer);
+  }
+}
+
+/** Milliseconds, rounded up, until the rate limit allows another piece; 0 if it does now. */
+function rateWaitMs(replicas: Replicas): number {
+  const { allowance } = replicas.snapshots;
+  const perMs = replicas.settings.snapshotBytesPerSecond / 1_000;
+  const now = nowMs(replicas);
+  const bytesMax = Math.max(2 * pieceBytesMax, burstMsMax * perMs);
+  allowance.bytes = Math.min(bytesMax, allowance.bytes + (now - allowance.atMs) * perMs);
+  allowance.atMs = now;
+  return Math.max(0, Math.ceil((pieceBytesMax - allowance.bytes) / perMs));
+}
+
+/**
+ * Reports a stored snapshot that could not be read, and stops offering it, so that the next peer gets a new one. A read
+ * error counts like a wrong checksum: a bad sector does not recover either.
+ *
+ * @throws `error` if it is not a read error
+ */
+function noteUnreadable(replicas: Replicas, { partition, stored }: Transfer, error: unknown): void {
+  if (!isKommanderError(error, 'SNAPSHOT_CORRUPT') && !isStoreFailure(error)) throw error;
+  const fields = { partitionId: partition.id, snapshot: stored?.name, error };
+  replicas.observe({ level: 'error', name: 'snapshot-not-read', fields });
+  const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
+  if (isNewest) partition.snapshots.latest = undefined;
+}
+
+async function closeReader(replicas: Replicas, transfer: Transfer): Promise<void> {
+  const { reader } = transfer;
+  transfer.reader = undefined;
+  if (reader !== undefined) await discarded(replicas, reader.close());
 }

@@ -14,6 +14,7 @@ import {
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { storedData } from '../../shared/state-stream.ts';
+import { enqueueUnit, noteMachineAt } from '../apply/units.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
@@ -30,10 +31,9 @@ import { damagedBase, holdSnapshot, openStored } from './stored.ts';
  */
 export function enqueueRestore(replicas: Replicas, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
-  partition.applying.units.push({ kind: 'restore', snapshot });
+  enqueueUnit(replicas, partition, { kind: 'restore', snapshot });
   if (!isBorrowed(descriptorOf(snapshot.data))) partition.snapshots.latest = snapshot;
   settleSnapshotWait(replicas, partition);
-  replicas.turns.toApply.add(partition);
 }
 
 /** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */
@@ -102,11 +102,9 @@ function noteRestored(
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): void {
-  partition.applying.machineIndex = descriptor?.machineIndex ?? 0;
-  replicas.events.emit('snapshotRestored', {
-    partitionId: partition.id,
-    index: partition.applying.machineIndex,
-  });
+  const index = descriptor?.machineIndex ?? 0;
+  noteMachineAt(partition, index);
+  replicas.events.emit('snapshotRestored', { partitionId: partition.id, index });
 }
 
 /**
@@ -119,10 +117,8 @@ export async function restoreBase(
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
-  const {
-    machine,
-    snapshots: { latest: snapshot },
-  } = partition;
+  const { machine } = partition;
+  const snapshot = partition.snapshots.latest;
   if (partition.ranging.applied.isEmptied) {
     // A crash may have come before its own store was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
@@ -143,10 +139,8 @@ export async function restoreBase(
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
   const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
-  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
-    partition.applying.machineIndex = durableIndex;
-    return;
-  }
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted)
+    return noteMachineAt(partition, durableIndex);
   if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
   throw new KommanderError(
@@ -162,10 +156,8 @@ function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
   );
 }
 
-function splitMissing({
-  id: partitionId,
-  storage: { baseIndex: index },
-}: Partition): KommanderError {
+function splitMissing({ id: partitionId, storage }: Partition): KommanderError {
+  const index = storage.baseIndex;
   return new KommanderError(
     `partition ${partitionId} gets its state from a split at entry ${index}, which the log of its source no longer has; restore the data directory from a copy, or replace the node`,
     { code: 'WAL_CORRUPT', details: { partitionId, index } },

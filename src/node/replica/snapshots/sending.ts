@@ -4,7 +4,6 @@
 // that appends and heartbeats are not delayed. With `snapshotsFrom: 'followers'`, another member reads and sends the
 // pieces (`serving.ts`).
 
-import { must } from '../../../base/assert.ts';
 import {
   Lane,
   type NodeId,
@@ -14,24 +13,25 @@ import {
 import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/table.ts';
-import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
-import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/snapshots/transfers.ts';
 import { guard, markDirty } from '../turns.ts';
-import { peerWindowBytes, readPiece } from './piece-buffers.ts';
+import { peerWindowBytes } from './piece-buffers.ts';
 import {
-  closeReader,
+  beginTransfer,
+  endTransfer,
   isSame,
   keyOf,
-  noteUnreadable,
-  rateWaitMs,
-  sendPiece,
+  pump,
+  readPieceOf,
+  type TransferRules,
   transmit,
+  trySendPiece,
 } from './pieces.ts';
-import { endSnapshotHold, holdSnapshot, openStored } from './stored.ts';
+
+const rules: TransferRules<SnapshotSend> = { isWanted, hasNext, sendNext, fail: failSend };
 
 /** Starts a transfer that the core has requested. */
 export function startSnapshotSend(
@@ -43,24 +43,18 @@ export function startSnapshotSend(
   if (peer === undefined) return;
   const key = keyOf(partition, peer);
   const present = replicas.snapshots.sends.get(key);
-  const stored = descriptorOf(message.snapshot.data)?.stored;
   // The hold comes first, because the end of the present transfer removes all snapshots that nothing holds.
-  holdSnapshot(partition, stored?.name);
-  if (present !== undefined) endSend(replicas, present);
+  const transfer = beginTransfer(partition, peer, message.snapshot);
+  if (present !== undefined) endTransfer(replicas, replicas.snapshots.sends, present);
   const send: SnapshotSend = {
-    partition,
-    peer,
+    ...transfer,
     message,
-    stored,
-    reader: undefined,
-    source: stored === undefined ? undefined : sourceFor(replicas, partition, message),
+    source: transfer.stored === undefined ? undefined : sourceFor(replicas, partition, message),
     isAnswered: false,
     sentBytes: 0,
     receivedBytes: 0,
     // Announces it at the next tick.
     silentTicks: Number.POSITIVE_INFINITY,
-    isPumping: false,
-    timer: undefined,
   };
   replicas.snapshots.sends.set(key, send);
 }
@@ -126,7 +120,7 @@ function tickSend(replicas: Replicas, send: SnapshotSend): void {
     if (!isWaiting) assumeLost(send);
     announce(replicas, send);
   }
-  pump(replicas, send);
+  pump(replicas, send, rules);
 }
 
 /** Treats the unacknowledged pieces, or the announcement, as lost. */
@@ -162,11 +156,11 @@ export function handleSnapshotProgress(
   item: SnapshotProgressItem,
 ): void {
   const send = replicas.snapshots.sends.get(keyOf(partition, from));
-  if (send === undefined || !isSame(identityOf(send), item.snapshot)) {
+  if (send === undefined || !isSame(send.identity, item.snapshot)) {
     if (item.receivedBytes === 0) sendInsteadOf(replicas, partition, from, item.snapshot);
     return;
   }
-  const { byteLength } = identityOf(send);
+  const { byteLength } = send.identity;
   if (item.receivedBytes > byteLength) return;
   send.silentTicks = 0;
   if (item.receivedBytes > send.receivedBytes || !send.isAnswered) noteProgress(replicas, send);
@@ -180,8 +174,8 @@ export function handleSnapshotProgress(
     send.sentBytes = Math.max(send.sentBytes, send.receivedBytes);
   }
   // The receiver installs it now. For the core, the transfer ends with the replica's append response or a time-out.
-  if (item.receivedBytes === byteLength) endSend(replicas, send);
-  else pump(replicas, send);
+  if (item.receivedBytes === byteLength) endTransfer(replicas, replicas.snapshots.sends, send);
+  else pump(replicas, send, rules);
 }
 
 /** Switches transfers to this node as the source, because `source` does not have the snapshot. */
@@ -193,64 +187,34 @@ function sendInsteadOf(
 ): void {
   for (const send of replicas.snapshots.sends.values()) {
     if (send.partition !== partition || send.source !== source) continue;
-    if (!isSame(identityOf(send), identity)) continue;
+    if (!isSame(send.identity, identity)) continue;
     send.source = undefined;
     replicas.snapshots.allowance.bytes += send.sentBytes - send.receivedBytes;
     send.sentBytes = send.receivedBytes;
-    pump(replicas, send);
+    pump(replicas, send, rules);
   }
 }
 
-function identityOf({ message, stored }: SnapshotSend): SnapshotIdentity {
-  const { byteLength = 0, checksum = 0 } = stored ?? {};
-  return { index: message.snapshot.index, byteLength, checksum };
-}
-
-/** Sends as many pieces as the window and the rate allow. */
-function pump(replicas: Replicas, send: SnapshotSend): void {
-  if (send.isPumping || !send.isAnswered || send.stored === undefined) return;
-  send.isPumping = true;
-  sendPieces(replicas, send)
-    .catch((error: unknown) => failReading(replicas, send, error))
-    .catch((error: unknown) => stopPartition(replicas, send.partition, error));
-}
-
-async function sendPieces(replicas: Replicas, send: SnapshotSend): Promise<void> {
-  const { partition } = send;
-  const stored = must(send.stored, 'only a stored snapshot has pieces');
-  try {
-    while (isPresent(replicas, send) && hasRoom(replicas, send)) {
-      const waitMs = rateWaitMs(replicas);
-      if (waitMs > 0) {
-        pumpLater(replicas, send, waitMs);
-        break;
-      }
-      if (send.source !== undefined) {
-        askForPiece(replicas, send, send.source);
-        continue;
-      }
-      send.reader ??= await openStored(replicas, partition, stored);
-      const offset = send.sentBytes;
-      const piece = await readPiece(replicas.snapshots.idleBuffers, send.reader, offset);
-      // The receiver may have reported another position during the read.
-      if (!isPresent(replicas, send) || !send.isAnswered) break;
-      if (send.sentBytes !== offset) continue;
-      const place = { partitionId: partition.id, snapshot: identityOf(send), offset };
-      if (!sendPiece(replicas, send.peer, piece, place)) break;
-      if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
-      send.sentBytes += piece.bytes.byteLength;
-    }
-  } finally {
-    send.isPumping = false;
-    if (!isPresent(replicas, send)) await closeReader(replicas, send);
+async function sendNext(replicas: Replicas, send: SnapshotSend): Promise<boolean> {
+  if (send.source !== undefined) {
+    askForPiece(replicas, send, send.source);
+    return true;
   }
+  const offset = send.sentBytes;
+  const piece = await readPieceOf(replicas, send, offset);
+  // The receiver may have reported another position during the read.
+  if (send.isEnded || !send.isAnswered || send.sentBytes !== offset) return true;
+  if (!trySendPiece(replicas, send, piece, offset)) return false;
+  if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
+  send.sentBytes += piece.bytes.byteLength;
+  return true;
 }
 
 /**
  * Requests the next piece from `source`. If the request cannot be sent, this node becomes the source.
  */
 function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): void {
-  const snapshot = identityOf(send);
+  const snapshot = send.identity;
   const offset = send.sentBytes;
   const isAsked = transmit(replicas, source, Lane.control, {
     kind: 'snapshotPieceRequest',
@@ -268,20 +232,9 @@ function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): vo
   replicas.snapshots.allowance.bytes -= send.sentBytes - offset;
 }
 
-function isPresent(replicas: Replicas, send: SnapshotSend): boolean {
-  return replicas.snapshots.sends.get(keyOf(send.partition, send.peer)) === send;
-}
-
-function pumpLater(replicas: Replicas, send: SnapshotSend, delayMs: number): void {
-  send.timer?.cancel();
-  send.timer = replicas.settings.clock.setTimer(delayMs, () => {
-    if (isWanted(send)) pump(replicas, send);
-  });
-}
-
 /** Whether bytes are left to send and the peer's window has room for another piece. */
-function hasRoom(replicas: Replicas, send: SnapshotSend): boolean {
-  if (send.sentBytes >= identityOf(send).byteLength) return false;
+function hasNext(replicas: Replicas, send: SnapshotSend): boolean {
+  if (!send.isAnswered || send.sentBytes >= send.identity.byteLength) return false;
   let windowBytes = 0;
   for (const other of replicas.snapshots.sends.values()) {
     if (other.peer === send.peer) windowBytes += other.sentBytes - other.receivedBytes;
@@ -289,39 +242,11 @@ function hasRoom(replicas: Replicas, send: SnapshotSend): boolean {
   return windowBytes + pieceBytesMax <= peerWindowBytes;
 }
 
-/**
- * The stored snapshot cannot be read. Fails the transfer; `noteUnreadable` has made sure that a new snapshot is
- * taken.
- */
-function failReading(replicas: Replicas, send: SnapshotSend, error: unknown): void {
-  noteUnreadable(replicas, send, error);
-  failSend(replicas, send);
-}
-
 /** Reports a failed transfer to the core, which retries when it next hears from the peer. */
 function failSend(replicas: Replicas, send: SnapshotSend): void {
   const { partition, message } = send;
-  if (!isPresent(replicas, send)) return;
-  endSend(replicas, send);
+  endTransfer(replicas, replicas.snapshots.sends, send);
   if (!isWanted(send)) return;
   guard(replicas, partition, () => reportSnapshot(partition.raft, message.to, false));
   markDirty(replicas, partition);
-}
-
-function endSend(replicas: Replicas, send: SnapshotSend): void {
-  const { partition, peer, stored } = send;
-  replicas.snapshots.sends.delete(keyOf(partition, peer));
-  send.timer?.cancel();
-  endSnapshotHold(replicas, partition, stored?.name);
-  if (!send.isPumping) void closeReader(replicas, send);
-}
-
-/**
- * Ends the transfers to `peer`, or all of them, after the connection was lost. The core starts new ones after a
- * reconnect.
- */
-export function endSnapshotSends(replicas: Replicas, peer?: NodeId): void {
-  for (const send of replicas.snapshots.sends.values()) {
-    if (peer === undefined || send.peer === peer) endSend(replicas, send);
-  }
 }

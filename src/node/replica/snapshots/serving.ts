@@ -3,27 +3,38 @@
 // after the other. A member that stores the same bytes sends the requested pieces, and the receiver checks them
 // against the leader's announcement.
 
+import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
-import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/snapshots/transfers.ts';
-import { peerWindowBytes, readPiece } from './piece-buffers.ts';
+import { peerWindowBytes } from './piece-buffers.ts';
 import {
-  closeReader,
+  beginTransfer,
+  endTransfer,
   isSame,
   keyOf,
-  noteUnreadable,
-  rateWaitMs,
-  sendPiece,
+  pump,
+  readPieceOf,
+  type TransferRules,
   transmit,
+  trySendPiece,
 } from './pieces.ts';
-import { endSnapshotHold, holdSnapshot, openStored } from './stored.ts';
 
 /** Requested pieces queued for one peer; a leader never requests more at a time. */
 const waitingMax = peerWindowBytes / pieceBytesMax;
+
+const rules: TransferRules<SnapshotServe> = {
+  isWanted: ({ partition }) => partition.stopped === undefined,
+  hasNext: (_, { offsets }) => offsets.length > 0,
+  sendNext,
+  fail(replicas, serve) {
+    endTransfer(replicas, replicas.snapshots.serves, serve);
+    refuseServing(replicas, serve);
+  },
+};
 
 /**
  * Handles a leader's request for a piece. If this node cannot send it, it refuses, and the leader sends the piece
@@ -45,7 +56,7 @@ export function handleSnapshotPieceRequest(
   serve.silentTicks = 0;
   if (serve.offsets.length >= waitingMax) return;
   serve.offsets.push(item.offset);
-  pump(replicas, serve);
+  pump(replicas, serve, rules);
 }
 
 /** Tells the leader that this node does not have the requested snapshot. */
@@ -71,26 +82,14 @@ function serveFor(
   const { nodeId, snapshotSendsMax } = replicas.settings;
   const present = replicas.snapshots.serves.get(keyOf(partition, to));
   if (present !== undefined && isSame(present.identity, identity)) return present;
-  const index = partition.snapshots.latest?.index ?? 0;
-  const stored = descriptorOf(partition.snapshots.latest?.data)?.stored;
-  if (to === nodeId || stored === undefined || !isSame(identity, { index, ...stored })) {
-    return undefined;
-  }
-  if (present !== undefined) endServe(replicas, present);
+  const { latest } = partition.snapshots;
+  const stored = descriptorOf(latest?.data)?.stored;
+  if (to === nodeId || latest === undefined || stored === undefined) return undefined;
+  if (!isSame(identity, { index: latest.index, ...stored })) return undefined;
+  if (present !== undefined) endTransfer(replicas, replicas.snapshots.serves, present);
   if (replicas.snapshots.serves.size >= snapshotSendsMax) return undefined;
-  const serve: SnapshotServe = {
-    partition,
-    leader: from,
-    to,
-    stored,
-    identity,
-    offsets: [],
-    reader: undefined,
-    isPumping: false,
-    timer: undefined,
-    silentTicks: 0,
-  };
-  holdSnapshot(partition, stored.name);
+  const transfer = beginTransfer(partition, to, latest);
+  const serve: SnapshotServe = { ...transfer, leader: from, offsets: [], silentTicks: 0 };
   replicas.snapshots.serves.set(keyOf(partition, to), serve);
   const fields = { partitionId: partition.id, snapshot: stored.name, peer: to };
   replicas.observe({ level: 'info', name: 'snapshot-served', fields });
@@ -105,71 +104,16 @@ export function tickSnapshotServes(replicas: Replicas): void {
   for (const serve of replicas.snapshots.serves.values()) {
     serve.silentTicks += 1;
     const isOver = serve.silentTicks > replicas.settings.electionTicks;
-    if (isOver || serve.partition.stopped !== undefined) endServe(replicas, serve);
-    else pump(replicas, serve);
+    if (isOver || serve.partition.stopped !== undefined)
+      endTransfer(replicas, replicas.snapshots.serves, serve);
+    else pump(replicas, serve, rules);
   }
 }
 
-function pump(replicas: Replicas, serve: SnapshotServe): void {
-  if (serve.isPumping) return;
-  serve.isPumping = true;
-  sendRequested(replicas, serve)
-    .catch((error: unknown) => failReading(replicas, serve, error))
-    .catch((error: unknown) => stopPartition(replicas, serve.partition, error));
-}
-
-async function sendRequested(replicas: Replicas, serve: SnapshotServe): Promise<void> {
-  const { partition, to, identity, offsets } = serve;
-  try {
-    while (isPresent(replicas, serve) && offsets.length > 0) {
-      const waitMs = rateWaitMs(replicas);
-      if (waitMs > 0) {
-        pumpLater(replicas, serve, waitMs);
-        break;
-      }
-      serve.reader ??= await openStored(replicas, partition, serve.stored);
-      const offset = offsets[0] as number;
-      const piece = await readPiece(replicas.snapshots.idleBuffers, serve.reader, offset);
-      if (!isPresent(replicas, serve)) break;
-      const place = { partitionId: partition.id, snapshot: identity, offset };
-      if (!sendPiece(replicas, to, piece, place)) break;
-      offsets.shift();
-    }
-  } finally {
-    serve.isPumping = false;
-    if (!isPresent(replicas, serve)) await closeReader(replicas, serve);
-  }
-}
-
-function pumpLater(replicas: Replicas, serve: SnapshotServe, delayMs: number): void {
-  serve.timer?.cancel();
-  serve.timer = replicas.settings.clock.setTimer(delayMs, () => {
-    if (serve.partition.stopped === undefined) pump(replicas, serve);
-  });
-}
-
-function isPresent(replicas: Replicas, serve: SnapshotServe): boolean {
-  return replicas.snapshots.serves.get(keyOf(serve.partition, serve.to)) === serve;
-}
-
-/** The stored snapshot is damaged: stop sending it and tell the leader. */
-function failReading(replicas: Replicas, serve: SnapshotServe, error: unknown): void {
-  noteUnreadable(replicas, serve, error);
-  if (!isPresent(replicas, serve)) return;
-  endServe(replicas, serve);
-  refuseServing(replicas, serve);
-}
-
-function endServe(replicas: Replicas, serve: SnapshotServe): void {
-  replicas.snapshots.serves.delete(keyOf(serve.partition, serve.to));
-  serve.timer?.cancel();
-  endSnapshotHold(replicas, serve.partition, serve.stored.name);
-  if (!serve.isPumping) void closeReader(replicas, serve);
-}
-
-/** Ends the transfers to `peer`, or all of them, after the connection was lost. */
-export function endSnapshotServes(replicas: Replicas, peer?: NodeId): void {
-  for (const serve of replicas.snapshots.serves.values()) {
-    if (peer === undefined || serve.to === peer) endServe(replicas, serve);
-  }
+async function sendNext(replicas: Replicas, serve: SnapshotServe): Promise<boolean> {
+  const offset = must(serve.offsets[0], 'a piece was requested');
+  const piece = await readPieceOf(replicas, serve, offset);
+  if (serve.isEnded || !trySendPiece(replicas, serve, piece, offset)) return false;
+  serve.offsets.shift();
+  return true;
 }

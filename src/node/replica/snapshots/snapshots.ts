@@ -5,7 +5,7 @@
 // `receiving.ts` transfer snapshots between replicas.
 
 import { must } from '../../../base/assert.ts';
-import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
@@ -22,6 +22,8 @@ import {
   type StateStream,
   StateStreamError,
 } from '../../shared/state-stream.ts';
+import { machineFailed } from '../apply/machine-failed.ts';
+import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
@@ -137,18 +139,11 @@ async function produceState(
     stream = await openStateStream(source);
   } catch (error) {
     done(undefined);
-    throw snapshotFailed(
-      partition,
-      place.index,
-      error instanceof StateStreamError ? error.cause : error,
-    );
+    throw snapshotFailed(partition, place, error);
   }
   let failure: KommanderError | undefined;
-  const work = store(replicas, partition, place, {
-    ledger,
-    stream,
-    use: (snapshot) => useSnapshot(replicas, partition, snapshot),
-  })
+  const use = (snapshot: Snapshot): void => useSnapshot(replicas, partition, snapshot);
+  const work = store(replicas, partition, place, { ledger, stream, use })
     .then((reason) => {
       failure = reason;
     })
@@ -165,11 +160,9 @@ export function trackWork({ snapshots }: Replicas, work: Promise<void>): void {
   work.then(forget, forget);
 }
 
-function snapshotFailed(partition: Partition, index: LogIndex, cause: unknown): KommanderError {
-  return new KommanderError(
-    `the state machine of partition ${partition.id} failed in snapshot() at index ${index}, and the replica stopped; fix the state machine, then restart the node`,
-    { code: 'APPLY_FAILED', details: { partitionId: partition.id, index }, cause },
-  );
+function snapshotFailed(partition: Partition, { index }: Place, error: unknown): KommanderError {
+  const cause = error instanceof StateStreamError ? error.cause : error;
+  return machineFailed(partition, `failed in snapshot() at index ${index}`, cause, { index });
 }
 
 /**
@@ -192,8 +185,7 @@ export async function store(
     source.use({ index, term, confState, data });
     return undefined;
   } catch (error) {
-    if (error instanceof StateStreamError)
-      throw snapshotFailed(partition, place.index, error.cause);
+    if (error instanceof StateStreamError) throw snapshotFailed(partition, place, error);
     if (!isStoreFailure(error)) throw error;
     const fields = { partitionId: partition.id, index: place.index, error };
     replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
@@ -238,6 +230,16 @@ export function useSnapshot(replicas: Replicas, partition: Partition, snapshot: 
   sweepSnapshots(replicas, partition);
 }
 
+/** Replaces a borrowed base by a snapshot at the same index. The log stays as it is. */
+export function replaceBorrowedBase(
+  replicas: Replicas,
+  partition: Partition,
+  base: Snapshot,
+): void {
+  partition.snapshots.latest = base;
+  enqueueBase(replicas, partition, { base });
+}
+
 /** Makes `base` the beginning of the stored log, unless that is further already. */
 export function storeBase(
   replicas: Replicas,
@@ -268,8 +270,7 @@ export function wantSnapshot(
   if (machine?.snapshot === undefined || partition.snapshots.taking !== undefined) return;
   if (why === 'peer' && nowMs(replicas) < partition.snapshots.forPeerNotBeforeMs) return;
   if (partition.applying.units.some((unit) => unit.kind === 'snapshot')) return;
-  partition.applying.units.push({ kind: 'snapshot', why });
-  replicas.turns.toApply.add(partition);
+  enqueueUnit(replicas, partition, { kind: 'snapshot', why });
   markDirty(replicas, partition);
 }
 

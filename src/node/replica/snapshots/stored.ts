@@ -13,6 +13,7 @@ import {
   type SnapshotDescriptor,
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -68,9 +69,19 @@ export async function openStored(
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
 export function noteBaseStored(replicas: Replicas, partition: Partition): void {
   sweepSnapshots(replicas, partition);
-  if (partition.storage.durableBase?.range?.isEmptied !== true) return;
-  partition.applying.units.push({ kind: 'emptyMachine' });
-  replicas.turns.toApply.add(partition);
+  if (partition.storage.durableBase?.range?.isEmptied === true)
+    enqueueUnit(replicas, partition, { kind: 'emptyMachine' });
+}
+
+/** Hands a complete snapshot in the store over to the partition, whose sweeps remove it once it is not needed. */
+export function adoptSnapshot({ snapshots }: Partition, name: string): void {
+  snapshots.names.add(name);
+}
+
+/** The size of the partition's last snapshot; 0 if there is none. */
+export function lastSnapshotBytes({ snapshots, storage }: Partition): number {
+  const last = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
+  return last?.stored?.byteLength ?? 0;
 }
 
 /** Removes the snapshots that are no longer needed. */

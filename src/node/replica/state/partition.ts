@@ -72,6 +72,7 @@ export interface Partition {
   pace: Pace | undefined;
   /** Undefined until a feed has read the partition. @owner replica/feed */
   feeding: Feeding | undefined;
+  /** Undefined until a session or ticket needs it. @owner replica/ledger */
   ledger: Ledger | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */
   stopped: KommanderError | undefined;

@@ -43,6 +43,12 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
   };
 }
 
+/** Notes the range that the replica's state has from `sinceIndex` on. */
+export function noteRange(ranging: Ranging, applied: RangeState, sinceIndex: LogIndex): void {
+  ranging.applied = applied;
+  ranging.sinceIndex = sinceIndex;
+}
+
 /** What a node keeps for the splits and merges of all its partitions. */
 export interface NodeRanges<Partition> {
   /** New partitions in which this node campaigns without waiting, and until which tick. */
@@ -53,7 +59,7 @@ export interface NodeRanges<Partition> {
   readonly splitSources: Map<Partition, Partition>;
   /** When the snapshots of steps in memory are due. */
   storeAtTick: number | undefined;
-  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. */
+  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. @owner wiring */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 

@@ -9,14 +9,13 @@ import { isLeading, leaderNode } from '../../replica/replicas.ts';
 import { logKeeper } from '../../replica/snapshots/retention.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { ReplicaReport } from '../../shared/api/diagnosis.ts';
+import { usualCheckpoint } from '../../shared/options.ts';
 import { messageText } from '../../shared/wording.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited } from '../state/diagnosis.ts';
 
 /** A log is long when it holds as much as should have led to this many checkpoints. */
 const longCheckpoints = 4;
-/** These values stand in for the options where automatic checkpoints are off. */
-const usualCheckpoint = { entries: 250_000, bytes: 67_108_864 } as const;
 
 export function replicaReport(services: Services, partition: Partition): ReplicaReport {
   const { raft, applying, stopped } = partition;

@@ -9,45 +9,42 @@ import type { NamedSnapshot } from '../../../shared/formats/snapshot-descriptor.
 import type { Partition } from '../partition.ts';
 import type { SnapshotReceive } from './snapshots.ts';
 
-/** A snapshot that this node sends as the leader. */
-export interface SnapshotSend {
+/** A snapshot whose pieces go from this node to a peer. */
+export interface Transfer {
   readonly partition: Partition;
   readonly peer: NodeId;
-  readonly message: InstallSnapshot;
-  /** Undefined for a partition without a state machine: the message is the whole snapshot. */
+  /** Undefined for a partition without a state machine, whose snapshot has no pieces. */
   readonly stored: NamedSnapshot | undefined;
+  readonly identity: SnapshotIdentity;
   /** Opened for the first piece. */
   reader: SnapshotReader | undefined;
-  /** The member that sends the pieces; undefined when this node does. */
-  source: NodeId | undefined;
-  /** Whether the receiver has reported its position. */
-  isAnswered: boolean;
-  /** Invariant: receivedBytes <= sentBytes, once the receiver has answered. */
-  sentBytes: number;
-  receivedBytes: number;
-  /** Ticks since the last announcement, or since the receiver last made progress. */
-  silentTicks: number;
-  /** A piece is being read. */
+  /** Pieces are being read and sent. */
   isPumping: boolean;
+  isEnded: boolean;
   /** Resumes sending when the rate limit allows it. */
   timer: Timer | undefined;
 }
 
+/** A snapshot that this node sends as the leader. */
+export interface SnapshotSend extends Transfer {
+  readonly message: InstallSnapshot;
+  /** The member that sends the pieces; undefined when this node does. */
+  source: NodeId | undefined;
+  /** Whether the receiver has reported its position. */
+  isAnswered: boolean;
+  /** Invariant: receivedBytes <= sentBytes */
+  sentBytes: number;
+  receivedBytes: number;
+  /** Ticks since the last announcement, or since the receiver last made progress. */
+  silentTicks: number;
+}
+
 /** A snapshot whose pieces this node sends on behalf of another leader. */
-export interface SnapshotServe {
-  readonly partition: Partition;
+export interface SnapshotServe extends Transfer {
   /** The leader that sent the latest request. */
   leader: NodeId;
-  readonly to: NodeId;
-  readonly stored: NamedSnapshot;
-  readonly identity: SnapshotIdentity;
   /** Offsets of the requested pieces, in order. */
   readonly offsets: number[];
-  reader: SnapshotReader | undefined;
-  /** A piece is being read. */
-  isPumping: boolean;
-  /** Resumes sending when the rate limit allows it. */
-  timer: Timer | undefined;
   /** Ticks since the last request. */
   silentTicks: number;
 }

@@ -1,0 +1,57 @@
+// The queue of a partition's applier: committed entries, and what snapshots and ranges do between them.
+
+import { assert } from '../../../base/assert.ts';
+import type { StorageApply } from '../../../raft/ready.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import { EntryKind } from '../../../raft/types.ts';
+import { payloadType } from '../../shared/formats/payload.ts';
+import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
+import type { ApplyUnit } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** Queues the committed entries of a `Ready`. */
+export function enqueueApply(
+  replicas: Replicas,
+  partition: Partition,
+  request: StorageApply,
+): void {
+  const { units } = partition.applying;
+  const { entries, response } = request;
+  let from = 0;
+  for (let at = 0; at < entries.length; at++) {
+    const special = specialUnit(entries[at] as Entry);
+    if (special === undefined) continue;
+    if (from < at) units.push({ kind: 'entries', entries: entries.slice(from, at) });
+    units.push(special);
+    from = at + 1;
+  }
+  if (from < entries.length)
+    units.push({ kind: 'entries', entries: from === 0 ? entries : entries.slice(from) });
+  enqueueUnit(replicas, partition, { kind: 'done', response });
+}
+
+function specialUnit(entry: Entry): ApplyUnit | undefined {
+  if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
+  if (entry.start === entry.end) return { kind: 'empty', entry };
+  if (!isSystemType(entry)) return undefined;
+  const type = payloadType(entry);
+  return type === systemTypes.ledger ? undefined : { kind: 'system', entry, type };
+}
+
+/** Queues a unit behind everything that already waits to be applied. The caller makes sure of a turn. */
+export function enqueueUnit(replicas: Replicas, partition: Partition, unit: ApplyUnit): void {
+  partition.applying.units.push(unit);
+  replicas.turns.toApply.add(partition);
+}
+
+/** Queues a unit directly behind the running one. */
+export function enqueueNext({ applying }: Partition, unit: ApplyUnit): void {
+  assert(applying.stage === 'applying', 'only a running unit chooses the next one');
+  applying.units.unshift(unit);
+}
+
+/** Notes that a snapshot, its own store, a split or a merge has brought the state machine to this original index. */
+export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
+  applying.machineIndex = index;
+}
