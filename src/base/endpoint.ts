@@ -3,7 +3,6 @@
 
 import { KommanderError } from './errors.ts';
 
-/** The parts of an endpoint. */
 export interface EndpointParts {
   /** Host name, IPv4 address, or IPv6 address without brackets. */
   readonly host: string;

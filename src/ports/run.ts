@@ -37,7 +37,6 @@ const crcStart = 8;
 /** Kind and length of an empty payload. */
 const recordBytesMin = 2;
 
-/** The header of a run. */
 export interface RunHeader {
   readonly firstIndex: LogIndex;
   readonly term: Term;

@@ -45,7 +45,6 @@ export function entryBytesOf(entries: readonly Entry[]): number {
   return bytes;
 }
 
-/** A position in the log. */
 export interface LogPosition {
   readonly index: LogIndex;
   readonly term: Term;

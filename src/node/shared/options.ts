@@ -231,9 +231,7 @@ export function checkMembers(members: NonNullable<NodeOptions['members']>): Firs
       'is neither a list of node ids nor an object with their endpoints',
     );
   }
-  const checked = Array.isArray(members)
-    ? checkIds(members)
-    : checkEndpoints(members as Readonly<Record<NodeId, Endpoint>>);
+  const checked = Array.isArray(members) ? checkIds(members) : checkEndpoints(members);
   if (checked.size === 0) throw invalidOption('members', 'is empty; list every first member');
   if (checked.size > memberCountMax) {
     throw invalidOption(

@@ -29,7 +29,6 @@ export interface OptionValue<Output> {
   redact?(text: string): string;
 }
 
-/** One option. */
 export interface OptionRow {
   readonly value: OptionValue<unknown>;
   /** What the option does: for the help and for the reference page, which add the valid values. */

@@ -228,7 +228,6 @@ const codecOfRoute: ReadonlyMap<string, JsonCodec<FrameItem>> = new Map([
   ),
 ]);
 
-/** The route for `item`. */
 export function routeOf(item: FrameItem): string {
   return itemRoutes[item.kind === 'raft' ? item.message.type : item.kind];
 }

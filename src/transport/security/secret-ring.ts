@@ -23,7 +23,6 @@ const lookMs = 1_000;
 /** A changed file is read again after this many milliseconds, and used if it is still the same. */
 const settleMs = 100;
 
-/** One secret. */
 export interface Secret {
   /** For logs and comparison: a running number, which reveals nothing about the secret. */
   readonly id: string;

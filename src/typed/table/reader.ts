@@ -62,7 +62,7 @@ export class TableReader {
     }
   }
 
-  /** Ends the table. */
+  /** Completes the value after the last piece. */
   *end(): Steps<ReadTable> {
     expect(this.#depth === 0 && this.#head.length === 2, 'a whole table');
     return yield* this.#builder.end(this.#head[1]);

@@ -1,3 +1,5 @@
+// What gossip does at every tick: it repeats its messages, and keeps the connections up to date.
+
 import { isMetaStored } from '../../replica/storage/queue.ts';
 import type { Control } from '../state/context.ts';
 import { connectMissing } from './endpoints.ts';

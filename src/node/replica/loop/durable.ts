@@ -1,3 +1,5 @@
+// What a replica does once a request to the store has become durable.
+
 import { restartElectionTimer } from '../../../raft/raft.ts';
 import type { Message } from '../../../raft/types.ts';
 import { trimCache } from '../apply/tail-cache.ts';
