@@ -8,8 +8,8 @@ import {
   keyValueMachine,
   keyValueWorkload,
 } from '../src/testing/simulation/clients/key-value-workload.ts';
-import { keyValueProof } from '../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../src/testing/simulation/run/simulate.ts';
+import { keyValueProof } from '../test/simulation/key-value-proof.ts';
 
 const { values } = parseArgs({ options: { seeds: { type: 'string', default: '10' } } });
 const seedCount = Number(values.seeds);

@@ -9,8 +9,6 @@ import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { encodeCrashReport } from '../src/node/replica/crash-reports/crash-report-file.ts';
-import type { Model } from '../src/testing/simulation/models/support/model.ts';
-import { type ModelSimulation, modelProof } from '../src/testing/simulation/models/support/play.ts';
 import {
   addCoverage,
   type Coverage,
@@ -19,9 +17,11 @@ import {
   newCoverage,
 } from '../src/testing/simulation/plan/coverage.ts';
 import { type ProfileName, profiles } from '../src/testing/simulation/plan/profiles.ts';
-import { keyValueProof } from '../src/testing/simulation/run/key-value-proof.ts';
 import { shrink } from '../src/testing/simulation/run/shrink.ts';
 import { type SimulationResult, simulate } from '../src/testing/simulation/run/simulate.ts';
+import { keyValueProof } from '../test/simulation/key-value-proof.ts';
+import type { Model } from '../test/simulation/models/support/model.ts';
+import { type ModelSimulation, modelProof } from '../test/simulation/models/support/play.ts';
 import { loadModel, modelNames } from '../test/support/models.ts';
 import { fail, note } from './bootstrap.mjs';
 

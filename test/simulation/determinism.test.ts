@@ -8,9 +8,9 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf } from '../support/test-size.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));
 const execute = promisify(execFile);

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 test('nodes join, leave and move among faults, and the cluster comes to rest', async () => {
   const faults = { ...profiles.fleet, offPercent: 0, gapMs: [150] };

@@ -9,9 +9,9 @@ import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { type SimulatedDisk, simulatedDisk } from '../../src/testing/simulation/platform/disk.ts';
 import { processClock } from '../../src/testing/simulation/platform/process-clock.ts';
 import { segmentDisk } from '../../src/testing/simulation/platform/segment-disk.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 const disks: Readonly<Record<string, (time: VirtualClock) => SimulatedDisk>> = {
   RocksDB: (time) =>

@@ -24,10 +24,10 @@ import {
   noteApplied,
 } from '../../src/testing/simulation/records/applied-order.ts';
 import { watchedLog } from '../../src/testing/simulation/records/watched-log.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {
   const data = utf8Bytes(text);

@@ -4,12 +4,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import { keyValueMachine } from '../../src/testing/simulation/clients/key-value-workload.ts';
-import type { Model } from '../../src/testing/simulation/models/support/model.ts';
-import { modelProof } from '../../src/testing/simulation/models/support/play.ts';
 import { type FaultProfile, profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel, modelNames } from '../support/models.ts';
 import { sized } from '../support/test-size.ts';
+import type { Model } from './models/support/model.ts';
+import { modelProof } from './models/support/play.ts';
 
 for (const name of modelNames) {
   test(`the model ${name} holds among faults`, async () => {

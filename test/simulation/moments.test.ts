@@ -9,8 +9,8 @@ import {
 } from '../../src/testing/simulation/plan/coverage.ts';
 import type { FaultKind } from '../../src/testing/simulation/plan/fault-kinds.ts';
 import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 const seedsMax = 4;
 

@@ -8,9 +8,9 @@ import {
 } from '../../src/testing/simulation/clients/key-value-workload.ts';
 import type { CoverageState } from '../../src/testing/simulation/plan/coverage.ts';
 import { type ProfileName, profiles } from '../../src/testing/simulation/plan/profiles.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 const seedsMax = 30;
 

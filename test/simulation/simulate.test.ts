@@ -22,9 +22,9 @@ import {
   profiles,
 } from '../../src/testing/simulation/plan/profiles.ts';
 import { planFaults } from '../../src/testing/simulation/plan/schedule.ts';
-import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
 import { shrink } from '../../src/testing/simulation/run/shrink.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
+import { keyValueProof } from './key-value-proof.ts';
 
 /** A counter: entries are numbers that are added. */
 interface Counter extends StateMachine {

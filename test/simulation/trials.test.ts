@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { modelProof } from '../../src/testing/simulation/models/support/play.ts';
 import type { CoverageState } from '../../src/testing/simulation/plan/coverage.ts';
 import type { TrialKind } from '../../src/testing/simulation/plan/fault-kinds.ts';
 import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel } from '../support/models.ts';
 import { sized } from '../support/test-size.ts';
+import { modelProof } from './models/support/play.ts';
 
 const model = await loadModel('everything');
 

@@ -1,9 +1,9 @@
-// Finds the models of the simulator: every file directly in `src/testing/simulation/models` is one.
+// Finds the models of the simulator: every file directly in `test/simulation/models` is one.
 
 import { readdirSync } from 'node:fs';
-import type { Model } from '../../src/testing/simulation/models/support/model.ts';
+import type { Model } from '../simulation/models/support/model.ts';
 
-const folder = new URL('../../src/testing/simulation/models/', import.meta.url);
+const folder = new URL('../simulation/models/', import.meta.url);
 
 export const modelNames: readonly string[] = readdirSync(folder)
   .filter((file) => file.endsWith('.ts'))

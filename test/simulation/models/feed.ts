@@ -2,14 +2,14 @@
 // The consumers are slow, give up, and continue on other nodes. The entries that they get are
 // compared with those that the state machines got.
 
-import { assert, must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import type { FeedEntry, KeyMove } from '../../../node/shared/api/feed.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex } from '../../../raft/types.ts';
-import { oneOf } from '../plan/options.ts';
-import { contentOf } from '../records/applied-order.ts';
+import { assert, must } from '../../../src/base/assert.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
+import type { FeedEntry, KeyMove } from '../../../src/node/shared/api/feed.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import type { PartitionId } from '../../../src/ports/wal.ts';
+import type { LogIndex } from '../../../src/raft/types.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { contentOf } from '../../../src/testing/simulation/records/applied-order.ts';
 import type { Model, ModelProcess, ModelRun } from './support/model.ts';
 
 const counters = {

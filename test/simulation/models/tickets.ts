@@ -1,14 +1,14 @@
 // Clients open, list, commit and roll back tickets through different nodes, racing each other and
 // the deadline. All answers and effects of a ticket must show the same decision.
 
-import { must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import type { KommanderNode } from '../../../node/shared/api/node.ts';
-import type { OpenTicket } from '../../../node/shared/api/tickets.ts';
-import { type Decision, ticketMsMax } from '../../../node/shared/formats/ledger-entries.ts';
-import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
-import { timestampWallMs } from '../../../time/timestamp.ts';
-import { oneOf } from '../plan/options.ts';
+import { must } from '../../../src/base/assert.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
+import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
+import type { OpenTicket } from '../../../src/node/shared/api/tickets.ts';
+import { type Decision, ticketMsMax } from '../../../src/node/shared/formats/ledger-entries.ts';
+import type { CommittedEntry, StateMachine } from '../../../src/ports/state-machine.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { timestampWallMs } from '../../../src/time/timestamp.ts';
 import type { Answer, Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,

@@ -2,15 +2,15 @@
 // entry. Stains spread with snapshots and vanish in crashes. Operators rebuild replicas among
 // faults and writes, and at the end until all replicas are equal.
 
-import { must } from '../../../base/assert.ts';
-import { utf8Bytes } from '../../../base/bytes.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { comparisonDelayMs } from '../../../node/replica/comparison/schedule.ts';
-import type { CommittedEntry } from '../../../ports/state-machine.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { KeyValueMachine } from '../clients/key-value-workload.ts';
-import { oneOf } from '../plan/options.ts';
+import { must } from '../../../src/base/assert.ts';
+import { utf8Bytes } from '../../../src/base/bytes.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
+import { comparisonDelayMs } from '../../../src/node/replica/comparison/schedule.ts';
+import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
+import type { NodeId } from '../../../src/ports/transport.ts';
+import type { PartitionId } from '../../../src/ports/wal.ts';
+import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,

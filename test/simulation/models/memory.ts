@@ -2,14 +2,14 @@
 // that add data, and writes that the caller or the state machine marks as freeing memory. At the
 // end one node is full for a while, and then has room again.
 
-import { must } from '../../../base/assert.ts';
-import { utf8Text } from '../../../base/bytes.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { noticeElectionsMax } from '../../../node/replica/memory/measuring.ts';
-import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import { oneOf } from '../plan/options.ts';
+import { must } from '../../../src/base/assert.ts';
+import { utf8Text } from '../../../src/base/bytes.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
+import { noticeElectionsMax } from '../../../src/node/replica/memory/measuring.ts';
+import type { MemoryGauge } from '../../../src/ports/memory-gauge.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import type { NodeId } from '../../../src/ports/transport.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,

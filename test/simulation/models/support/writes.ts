@@ -2,15 +2,18 @@
 // and the comparison of an answer with that record.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { must } from '../../../../base/assert.ts';
-import { utf8Bytes, utf8Text } from '../../../../base/bytes.ts';
-import type { Random } from '../../../../base/random.ts';
-import type { WaitOptions, WriteOptions } from '../../../../node/shared/api/calls.ts';
-import type { KommanderNode } from '../../../../node/shared/api/node.ts';
-import type { RoutedCommit } from '../../../../node/shared/api/routing.ts';
-import type { CommittedEntry } from '../../../../ports/state-machine.ts';
-import { type KeyValueMachine, keyValueMachine } from '../../clients/key-value-workload.ts';
-import { oneOf } from '../../plan/options.ts';
+import { must } from '../../../../src/base/assert.ts';
+import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
+import type { Random } from '../../../../src/base/random.ts';
+import type { WaitOptions, WriteOptions } from '../../../../src/node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../../src/node/shared/api/node.ts';
+import type { RoutedCommit } from '../../../../src/node/shared/api/routing.ts';
+import type { CommittedEntry } from '../../../../src/ports/state-machine.ts';
+import {
+  type KeyValueMachine,
+  keyValueMachine,
+} from '../../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { Answer, ModelClient, ModelParts, ModelProcess, ModelRun } from './model.ts';
 
 export interface Write {

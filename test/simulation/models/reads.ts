@@ -2,13 +2,16 @@
 // from the true moment at which the first replica applied it, which is before any caller could know
 // or read it. So reads that miss no earlier write are linearizable.
 
-import { must } from '../../../base/assert.ts';
-import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import type { ReadOptions } from '../../../node/shared/api/node.ts';
-import type { CommittedEntry } from '../../../ports/state-machine.ts';
-import { type KeyValueMachine, keyValueMachine } from '../clients/key-value-workload.ts';
-import { oneOf } from '../plan/options.ts';
+import { must } from '../../../src/base/assert.ts';
+import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
+import type { ReadOptions } from '../../../src/node/shared/api/node.ts';
+import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
+import {
+  type KeyValueMachine,
+  keyValueMachine,
+} from '../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelProcess, ModelRun } from './support/model.ts';
 
 const counters = {

@@ -1,7 +1,7 @@
 // What the models of the recipes share: every process opens the real recipes with its own clock, and works with them.
 
-import { isKommanderError } from '../../../../base/errors.ts';
-import { openRecipes, type Recipes, recipeMachine } from '../../../../recipes/recipes.ts';
+import { isKommanderError } from '../../../../src/base/errors.ts';
+import { openRecipes, type Recipes, recipeMachine } from '../../../../src/recipes/recipes.ts';
 import type { Model, ModelProcess, ModelRun } from './model.ts';
 
 export interface Worker extends ModelProcess {

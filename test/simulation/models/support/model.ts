@@ -2,18 +2,18 @@
 // simulated nodes under faults, and checks the promises of one feature. The simulator's own rules
 // are checked beside the model's. `play.ts` runs a model.
 
-import type { KommanderError } from '../../../../base/errors.ts';
-import type { Random } from '../../../../base/random.ts';
-import type { KommanderNode } from '../../../../node/shared/api/node.ts';
-import type { NodeOptions } from '../../../../node/shared/api/options.ts';
-import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
-import type { NodeId } from '../../../../ports/transport.ts';
-import type { PartitionId } from '../../../../ports/wal.ts';
-import type { SimulationSettings } from '../../plan/options.ts';
-import type { ProfileName } from '../../plan/profiles.ts';
-import type { ProcessClock } from '../../platform/process-clock.ts';
-import type { TrialView } from '../../records/trial.ts';
-import type { Rush } from '../../world.ts';
+import type { KommanderError } from '../../../../src/base/errors.ts';
+import type { Random } from '../../../../src/base/random.ts';
+import type { KommanderNode } from '../../../../src/node/shared/api/node.ts';
+import type { NodeOptions } from '../../../../src/node/shared/api/options.ts';
+import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
+import type { NodeId } from '../../../../src/ports/transport.ts';
+import type { PartitionId } from '../../../../src/ports/wal.ts';
+import type { SimulationSettings } from '../../../../src/testing/simulation/plan/options.ts';
+import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
+import type { ProcessClock } from '../../../../src/testing/simulation/platform/process-clock.ts';
+import type { TrialView } from '../../../../src/testing/simulation/records/trial.ts';
+import type { Rush } from '../../../../src/testing/simulation/world.ts';
 
 export interface Model<
   Machine extends StateMachine = StateMachine,

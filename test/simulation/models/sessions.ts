@@ -1,9 +1,9 @@
 // Writes with `retry` and with idempotency keys, among plain ones. Clients repeat keyed writes on other nodes: at once, much
 // later, after their successors, and with other data. Sessions are so few and short that they run out and expire.
 
-import type { ErrorCode } from '../../../base/errors.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
-import { oneOf } from '../plan/options.ts';
+import type { ErrorCode } from '../../../src/base/errors.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelRun } from './support/model.ts';
 import {
   callFor,

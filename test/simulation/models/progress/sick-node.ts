@@ -2,10 +2,10 @@
 // nodes serve their callers. The sick node answers its own callers, leaves no feed or watch silent,
 // and takes no lock or job that it cannot hand over.
 
-import type { PartitionId } from '../../../../ports/wal.ts';
-import { openRecipes, type Recipes } from '../../../../recipes/recipes.ts';
-import { oneOf } from '../../plan/options.ts';
-import type { SicknessView } from '../../records/trial.ts';
+import type { PartitionId } from '../../../../src/ports/wal.ts';
+import { openRecipes, type Recipes } from '../../../../src/recipes/recipes.ts';
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+import type { SicknessView } from '../../../../src/testing/simulation/records/trial.ts';
 import type { ModelProcess } from '../support/model.ts';
 import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 

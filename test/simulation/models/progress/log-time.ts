@@ -1,6 +1,6 @@
 // The time of the log follows the true time once all clocks are right: it neither stays shifted nor stands still.
 
-import { timestampWallMs } from '../../../../time/timestamp.ts';
+import { timestampWallMs } from '../../../../src/time/timestamp.ts';
 import type { ModelProcess } from '../support/model.ts';
 import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 

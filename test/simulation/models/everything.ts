@@ -1,11 +1,11 @@
 // Sessions, tickets, feeds and one of the recipes in one run, each with the rules of its own model, and the rules of progress
 // during a fault (`progress/`). The recipes cannot be split, so they have two partitions that own none of the keys in use.
 
-import { assert, must } from '../../../base/assert.ts';
-import { evenRanges, partitionOfKey } from '../../../cluster/hash-ranges.ts';
-import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
-import { recipeMachine } from '../../../recipes/recipes.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { assert, must } from '../../../src/base/assert.ts';
+import { evenRanges, partitionOfKey } from '../../../src/cluster/hash-ranges.ts';
+import type { CommittedEntry, StateMachine } from '../../../src/ports/state-machine.ts';
+import { recipeMachine } from '../../../src/recipes/recipes.ts';
+import { oneOf, streamOf } from '../../../src/testing/simulation/plan/options.ts';
 import { model as feed } from './feed.ts';
 import { model as leaderTask } from './leader-task.ts';
 import { model as lock } from './lock.ts';

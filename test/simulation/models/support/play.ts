@@ -1,19 +1,28 @@
 // Runs a model (`model.ts`) in a simulated cluster: makes its state machines, starts its clients
 // and actors, and turns their errors into violations.
 
-import { must } from '../../../../base/assert.ts';
-import { isKommanderError } from '../../../../base/errors.ts';
-import { sleep } from '../../../../base/sleep.ts';
-import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
-import type { NodeId } from '../../../../ports/transport.ts';
-import { type Clients, pause, think } from '../../clients/clients.ts';
-import { oneOf, streamOf } from '../../plan/options.ts';
-import type { ProfileName } from '../../plan/profiles.ts';
-import { asViolation, ViolationError } from '../../records/violation.ts';
-import { waitFor } from '../../run/healing.ts';
-import { type KeyValueSimulation, keyValueProof } from '../../run/key-value-proof.ts';
-import type { Played } from '../../run/simulate.ts';
-import { type Life, openLives, type Play, type Rush, type World } from '../../world.ts';
+import { must } from '../../../../src/base/assert.ts';
+import { isKommanderError } from '../../../../src/base/errors.ts';
+import { sleep } from '../../../../src/base/sleep.ts';
+import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
+import type { NodeId } from '../../../../src/ports/transport.ts';
+import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
+import { oneOf, streamOf } from '../../../../src/testing/simulation/plan/options.ts';
+import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
+import {
+  asViolation,
+  ViolationError,
+} from '../../../../src/testing/simulation/records/violation.ts';
+import { waitFor } from '../../../../src/testing/simulation/run/healing.ts';
+import type { Played } from '../../../../src/testing/simulation/run/simulate.ts';
+import {
+  type Life,
+  openLives,
+  type Play,
+  type Rush,
+  type World,
+} from '../../../../src/testing/simulation/world.ts';
+import { type KeyValueSimulation, keyValueProof } from '../../key-value-proof.ts';
 import {
   type Answer,
   type Model,

@@ -1,6 +1,6 @@
 // The writes among which a follower must catch up. `faults/trials/catch-up.ts` has the rule.
 
-import type { CatchUpView } from '../../records/trial.ts';
+import type { CatchUpView } from '../../../../src/testing/simulation/records/trial.ts';
 import type { ModelProcess } from '../support/model.ts';
 import { inside, type ProgressRun, put } from './calls.ts';
 

@@ -3,19 +3,23 @@
 // mix of operations. Some bugs need few keys and many readers, others long logs, and others large
 // entries that travel one by one.
 
-import { keyRoutings } from '../../../base/node-limits.ts';
+import { keyRoutings } from '../../src/base/node-limits.ts';
 import {
   type KeyValueInput,
   type KeyValueOutput,
   keyValueModel,
-} from '../../linearizability/models.ts';
+} from '../../src/testing/linearizability/models.ts';
 import {
   type KeyValueMachine,
   keyValueMachine,
   keyValueWorkload,
-} from '../clients/key-value-workload.ts';
-import { oneOf, type SimulationOptions, streamOf } from '../plan/options.ts';
-import type { ProfileName } from '../plan/profiles.ts';
+} from '../../src/testing/simulation/clients/key-value-workload.ts';
+import {
+  oneOf,
+  type SimulationOptions,
+  streamOf,
+} from '../../src/testing/simulation/plan/options.ts';
+import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 
 export type KeyValueSimulation = SimulationOptions<KeyValueInput, KeyValueOutput, KeyValueMachine>;
 
