@@ -5,7 +5,7 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
 import { takesCalls } from '../peers/calls.ts';
 import { pauseFor } from '../peers/retry.ts';
-import { isConnected } from '../peers/table.ts';
+import { isConnected, otherMembers } from '../peers/table.ts';
 import { submitProposal } from '../replica/proposals/proposals.ts';
 import { isLeading, partitionOf } from '../replica/replicas.ts';
 import type { Partition } from '../replica/state/partition.ts';
@@ -106,9 +106,7 @@ export function timedOut(
   { id }: Partition,
   reason: string,
 ): KommanderError {
-  const lost = [...control.peers.replicaIds.keys()].filter(
-    (nodeId) => nodeId !== control.settings.nodeId && !isConnected(control.peers, nodeId),
-  );
+  const lost = otherMembers(control.peers).filter((peer) => !isConnected(control.peers, peer));
   const why =
     formingReason(control) ??
     (lost.length === 0

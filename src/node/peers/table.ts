@@ -176,3 +176,8 @@ export function connectedPeers({ table }: PeerTable): Peer[] {
 export function connectedIds(peers: PeerTable): NodeId[] {
   return connectedPeers(peers).map(({ nodeId }) => nodeId);
 }
+
+/** The other members, in an order that does not depend on their connections. */
+export function otherMembers({ replicaIds, table }: MemberTable): NodeId[] {
+  return [...replicaIds.keys()].filter((nodeId) => table.has(nodeId));
+}

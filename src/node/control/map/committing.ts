@@ -1,4 +1,4 @@
-// Commits commands of the partition map in partition 0, and fetches the newest map, from any node. Releases whose map cannot change would stop at such an entry, so the first command is refused until every member is known to understand it.
+// Commits commands of the partition map in partition 0, and fetches the newest map, from any node.
 
 import { encode, nothing, record, whole } from '../../../base/codec.ts';
 import {

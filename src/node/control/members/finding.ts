@@ -1,4 +1,4 @@
-// Asks the leader of a partition for its members. Any node of the cluster can do this, with or without a replica. The request travels as a proposal, not as a peer call, because nodes of the first release take no peer calls.
+// Asks the leader of a partition for its members. Any node of the cluster can do this, with or without a replica. The request travels as a proposal, not as a peer call: a node of the first release takes no peer calls, but it refuses the proposal in words that tell the caller to upgrade.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -6,7 +6,7 @@ import type { PartitionMembers } from '../../../cluster/member-plan.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import { connectedIds, isConnected } from '../../peers/table.ts';
-import { searchLeader } from '../../replica/leadership/leader-calls.ts';
+import { expectLeader, searchLeader } from '../../replica/leadership/leader-calls.ts';
 import {
   answerAsLeader,
   answerIn,
@@ -15,7 +15,8 @@ import {
   type MembersRequest,
 } from '../../replica/membership/members-answer.ts';
 import { sendProposal } from '../../replica/proposals/proposals.ts';
-import type { Partition } from '../../replica/state/partition.ts';
+import { leaderNode } from '../../replica/replicas.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { systemProposal } from '../../replica/state/proposals.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
@@ -50,6 +51,10 @@ export async function findMembers(
   const { control } = operation;
   const { missing = moreSteps, settles = false } = options;
   const { replicas, peers } = control;
+  const former = leaderNode(replicas, partition);
+  // A removed replica still knows its last leader, which is a better first guess than any peer.
+  if (!hasReplica(partition) && former !== undefined && isConnected(peers, former))
+    expectLeader(partition, partition.leadership.found ?? former);
   let isFirst = true;
   /** The last answer in the present search. */
   let miss: NoAnswer | undefined;

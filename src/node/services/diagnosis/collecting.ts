@@ -6,6 +6,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { readPeerClocks } from '../../peers/clocks.ts';
 import { inquiryObstacle, tryInquire } from '../../peers/inquiries.ts';
+import { otherMembers } from '../../peers/table.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/api/diagnosis.ts';
 import type { Services } from '../state/context.ts';
 import type { Facts } from './facts.ts';
@@ -15,9 +16,7 @@ import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './t
 
 /** @param partitionId undefined: all partitions */
 export async function collectFacts(services: Services, partitionId?: PartitionId): Promise<Facts> {
-  const peers = [...services.peers.replicaIds.keys()].filter(
-    (peer) => peer !== services.settings.nodeId,
-  );
+  const peers = otherMembers(services.peers);
   const reports = new Map<NodeId, NodeReport>();
   const stateSizes = new Map<PartitionId, number>();
   /** @returns the report with only the largest states */

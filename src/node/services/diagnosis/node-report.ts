@@ -4,7 +4,7 @@ import { releaseVersion } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { hasContact } from '../../peers/contact.ts';
-import { otherDirectoryOf } from '../../peers/table.ts';
+import { otherDirectoryOf, otherMembers } from '../../peers/table.ts';
 import { isLeading } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import type {
@@ -53,9 +53,7 @@ export function nodeReport(services: Services): NodeReport {
           }
         : undefined,
     certificate: services.peers.transport.certificate?.(),
-    connections: [...services.peers.replicaIds.keys()]
-      .filter((peer) => peer !== settings.nodeId)
-      .map((peer) => connectionReport(services, peer)),
+    connections: otherMembers(services.peers).map((peer) => connectionReport(services, peer)),
     removals: [...history.removedAtMs].map(([nodeId, atMs]) => ({
       nodeId,
       agoMs: msSince(services, atMs),

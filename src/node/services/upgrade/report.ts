@@ -7,6 +7,7 @@ import { releaseVersion } from '../../../base/release.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { hasContact } from '../../peers/contact.ts';
+import { otherMembers } from '../../peers/table.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
 import { isLeading } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
@@ -59,9 +60,7 @@ export const upgradeTopic: Topic<number, UpgradeReport, Services> = {
     const replicas = await Promise.all(held.map((each) => reportReplica(services, each, limits)));
     const { retired, splitSources } = services.replicas.ranges;
     const isChanging = services.cluster.map.changes.length + retired.size + splitSources.size > 0;
-    const unreached = [...services.peers.replicaIds.keys()].filter(
-      (peer) => peer !== services.settings.nodeId && !hasContact(services.peers, peer),
-    );
+    const unreached = otherMembers(services.peers).filter((id) => !hasContact(services.peers, id));
     return {
       version: releaseVersion,
       hasLedger: services.peers.releases.hasLedger,
