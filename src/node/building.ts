@@ -75,7 +75,6 @@ export async function buildHost(
   // Request ids start above those of earlier starts, whose responses may still arrive.
   const firstRequestId = writeMark(time, markMeta);
   const { startId } = presence.identity;
-
   const ownStart = nextStart(contents.meta, {
     nodeId: settings.nodeId,
     nonce: must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce').nonce,
@@ -99,7 +98,6 @@ export async function buildHost(
       [metaKeys.acceptor, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
-
       [metaKeys.ownStarts, encodeStarts([ownStart])],
       ...markMeta,
     ]),

@@ -153,7 +153,7 @@ function requestIn(bytes: Uint8Array): DirectRequest {
     return decodeRequest(bytes);
   } catch (cause) {
     if (!(cause instanceof MalformedBytesError)) throw cause;
-    const message = `the question is not valid: ${cause.message}`;
+    const message = `the request is not valid: ${cause.message}`;
     throw new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
   }
 }

@@ -3,8 +3,7 @@
 import type { NodeId } from '../../ports/transport.ts';
 import type { Peers } from './context.ts';
 import { peerLacks } from './features.ts';
-import type { PeerTable } from './table.ts';
-import { isTakingPart } from './table.ts';
+import { isTakingPart, type PeerTable } from './table.ts';
 
 /** Any frame counts: a slow node sends its pulses late. */
 export function noteHeard(peers: Peers, nodeId: NodeId): void {

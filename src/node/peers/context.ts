@@ -1,11 +1,11 @@
 // What a node keeps about the other nodes, and its ways to reach them.
 
+import type { Codec } from '../../base/codec.ts';
 import type { Endpoint, MemberStart, NodeId, Transport } from '../../ports/transport.ts';
 import type { Shared } from '../shared/context.ts';
+import type { Wait } from '../shared/wait.ts';
 import type { Outbox } from './outbox.ts';
-import type { Answers, PeerCalls } from './pending-calls.ts';
-import type { MemberTable, Release } from './table.ts';
-import { newPeer } from './table.ts';
+import { type MemberTable, newPeer, type Release } from './table.ts';
 
 /** What a node knows about releases, beside that of each peer. */
 export interface Releases {
@@ -18,6 +18,14 @@ export interface Releases {
   readonly inheritedEndpoint: Endpoint | undefined;
 }
 
+interface AnsweredTopic {
+  readonly request: Codec<unknown>;
+  readonly response: Codec<unknown>;
+  readonly answer: (request: unknown, from: NodeId) => unknown;
+}
+
+type Given = 'transport' | 'outbox' | 'scheduleFlush' | 'storeMeta' | 'replicaIds' | 'releases';
+
 export interface Peers extends Shared, MemberTable {
   readonly transport: Transport;
   readonly outbox: Outbox;
@@ -25,8 +33,10 @@ export interface Peers extends Shared, MemberTable {
   readonly scheduleFlush: () => void;
   /** Stores metadata with the next write. */
   readonly storeMeta: (key: string, value: Uint8Array) => void;
-  readonly calls: PeerCalls;
-  readonly answers: Answers;
+  /** The calls that wait for their responses, by request id. There are at most `queuedEntriesMax`, and some more for upkeep. */
+  readonly calls: Map<number, { readonly peer: NodeId; readonly wait: Wait<Uint8Array> }>;
+  /** How this node answers each topic, by its name. */
+  readonly answers: Map<string, AnsweredTopic>;
   /** The functions that end the pauses of callers who wait to try again. */
   readonly sleepers: Set<() => void>;
   readonly releases: Releases;
@@ -35,15 +45,7 @@ export interface Peers extends Shared, MemberTable {
 /** The peers at a start. `starts` is what the store has of their starts. */
 export function newPeers(
   shared: Shared,
-  {
-    starts,
-    ...given
-  }: Pick<
-    Peers,
-    'transport' | 'outbox' | 'scheduleFlush' | 'storeMeta' | 'replicaIds' | 'releases'
-  > & {
-    readonly starts: ReadonlyMap<NodeId, MemberStart>;
-  },
+  { starts, ...given }: Pick<Peers, Given> & { readonly starts: ReadonlyMap<NodeId, MemberStart> },
 ): Peers {
   const peers: Peers = {
     ...shared,

@@ -7,8 +7,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { FeatureName, FeatureObstacle } from '../shared/api/upgrade.ts';
 import { encodeNumber, metaKeys } from '../shared/formats/meta.ts';
 import type { Peers } from './context.ts';
-import type { PeerTable, Release } from './table.ts';
-import { connectedIds, isConnected } from './table.ts';
+import { connectedIds, isConnected, type PeerTable, type Release } from './table.ts';
 
 interface Feature {
   /** The first generation that has the feature. */
@@ -50,18 +49,12 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   sessions: {
     generation: 4,
     title: 'sessions and tickets',
-    stored: {
-      isUsed: ({ releases }) => releases.hasLedger,
-    },
+    stored: { isUsed: ({ releases }) => releases.hasLedger },
   },
   leases: { generation: 4, title: 'lease reads and bounded reads' },
   feeds: { generation: 4, title: 'change feeds and watches' },
   reports: { generation: 5, title: 'reports about other nodes' },
-  loans: {
-    generation: 5,
-    title: 'splits and merges in memory',
-    stored: {},
-  },
+  loans: { generation: 5, title: 'splits and merges in memory', stored: {} },
   fingerprints: {
     generation: 6,
     title: 'repeated writes with their properties in another order',
@@ -149,7 +142,7 @@ function reasonAgainst(
   return isHeld ? 'hold' : undefined;
 }
 
-/** Why a node must get no replicas, if they would stop at what the cluster has written. */
+/** Why a node must get no replicas: its release would stop at what the cluster has written. */
 export function releaseRefusal(
   peers: Peers,
   nodeId: NodeId,

@@ -1,7 +1,14 @@
 // One record per peer: all that this node knows about another member of its cluster. Only this folder writes the records.
 // A record is made when the member enters the roster or this node starts, and deleted when the member is removed.
 
-import type { Endpoint, MemberAddress, MemberStart, NodeId } from '../../ports/transport.ts';
+import type { RosterMember } from '../../cluster/roster.ts';
+import type {
+  Endpoint,
+  GenesisAcceptance,
+  MemberAddress,
+  MemberStart,
+  NodeId,
+} from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 
 /** A peer as the other layers see it. */
@@ -91,7 +98,7 @@ export function newPeer(nodeId: NodeId, heardAtTick = 0): PeerRecord {
 /** Enters a member that has joined. */
 export function addPeer(
   members: MemberTable,
-  { nodeId, replicaId }: { readonly nodeId: NodeId; readonly replicaId: ReplicaId },
+  { nodeId, replicaId }: RosterMember,
   tickCount: number,
 ): void {
   members.table.set(nodeId, newPeer(nodeId, tickCount));
@@ -106,10 +113,7 @@ export function forgetPeer(members: MemberTable, nodeId: NodeId): void {
 }
 
 /** Gives a member, which may be this node, the replica id of its readmission with the directory `nonce`. */
-export function noteReadmitted(
-  members: MemberTable,
-  admission: { readonly nodeId: NodeId; readonly replicaId: ReplicaId; readonly nonce: string },
-): void {
+export function noteReadmitted(members: MemberTable, admission: GenesisAcceptance): void {
   setReplicaId(members, admission.nodeId, admission.replicaId);
   const peer = members.table.get(admission.nodeId);
   if (peer === undefined) return;

@@ -134,7 +134,6 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
       'has never taken part in a cluster, or its record of that is damaged; leave it out',
     );
   const [roster, map] = [storedRoster(genesis, meta), storedMap(genesis, meta)];
-
   const start = nextStart(meta, {
     nodeId,
     nonce: admission.nonce,

@@ -19,11 +19,10 @@ import { tellPeers } from './sending.ts';
  */
 export function noteAdmission(control: Control, acceptance: GenesisAcceptance): void {
   const { genesis } = control.cluster;
-  const { settings } = control;
   const { nodeId, nonce, replicaId } = acceptance;
   const former = control.peers.replicaIds.get(nodeId);
   if (former === undefined || replicaId < former) return;
-  const isSelf = nodeId === settings.nodeId;
+  const isSelf = nodeId === control.settings.nodeId;
   if (replicaId === former) {
     // While the cluster forms, the list of a peer that has all acceptances is correct. `isOwn` checks this node's own
     // nonce.

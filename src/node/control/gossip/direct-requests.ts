@@ -168,7 +168,6 @@ export function encodeAnswer(answer: Answer): Uint8Array {
     writer.varint(answer.expectedCount);
     writer.varint(answer.partitionCount);
     writer.uint8(Number(answer.isGranted));
-
     writer.uint8(keyRoutings.indexOf(answer.keyRouting));
   }
   aboutCodec.write(writer, answer.about);

@@ -14,8 +14,7 @@ import type {
 } from '../../../ports/transport.ts';
 import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
 import { hearRelease } from '../../peers/releases.ts';
-import type { Peer } from '../../peers/table.ts';
-import { trust, tryDistrust } from '../../peers/table.ts';
+import { type Peer, trust, tryDistrust } from '../../peers/table.ts';
 import type { Control } from '../state/context.ts';
 import {
   isOtherDirectory,
@@ -31,7 +30,6 @@ import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
 /** Handles a peer's gossip. @throws MalformedBytesError */
 export function handleGenesis(control: Control, from: NodeId, item: GenesisItem): void {
   const { genesis } = control.cluster;
-
   const presented = item.acceptances.find(({ nodeId }) => nodeId === from);
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
   const peer = hearMember(control, presented, item);
@@ -52,7 +50,6 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   if (genesis.isComplete) {
     checkDirectory(control, presented, !item.complete);
     if (!item.complete || item.wantsAnswer === true) sendGossip(control, from);
-
     return;
   }
   // A complete cluster exists already: nodes with empty directories must not form a second one.

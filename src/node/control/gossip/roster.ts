@@ -102,7 +102,6 @@ function adoptMembers(control: Control, roster: Roster): void {
   for (const [nodeId, replicaId] of control.peers.replicaIds) {
     if (!isRemoved(roster, replicaId)) continue;
     losePeer(control.replicas, nodeId);
-
     forgetMember(control, nodeId);
   }
   for (const member of roster.members) {
@@ -115,10 +114,11 @@ function adoptMembers(control: Control, roster: Roster): void {
 }
 
 /** The new node may not be ready yet. This node connects to it once it has called, or in `connectMissing`. */
-function addMember(control: Control, { nodeId, replicaId, nonce }: RosterMember): void {
+function addMember(control: Control, member: RosterMember): void {
+  const { nodeId, replicaId, nonce } = member;
   // A removed node of this name may still be connected.
   disconnectRemoved(control, nodeId);
-  addPeer(control.peers, { nodeId, replicaId }, control.node.tickCount);
+  addPeer(control.peers, member, control.node.tickCount);
   if (nonce !== undefined) control.cluster.genesis.admissions.set(nodeId, { nonce, replicaId });
 }
 

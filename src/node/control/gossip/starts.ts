@@ -8,8 +8,7 @@ import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes
 import { list, record, text, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
-import type { Peer, PeerTable } from '../../peers/table.ts';
-import { noteStart } from '../../peers/table.ts';
+import { noteStart, type Peer, type PeerTable } from '../../peers/table.ts';
 import { storeMeta, storeMetaLazily } from '../../replica/storage/queue.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Control } from '../state/context.ts';

@@ -12,8 +12,7 @@ import { afterMove } from '../gossip/endpoints.ts';
 import { refreshMap } from '../map/committing.ts';
 import { changeWithNewPartitions, type Goal } from '../members/partition-steps.ts';
 import { commitRoster } from '../members/roster-changes.ts';
-import type { Operation } from '../operation.ts';
-import { backgroundOperation, pause } from '../operation.ts';
+import { backgroundOperation, type Operation, pause } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 /** Begins what is to be done, unless it is under way. Called at every tick; it looks four times per election timeout. */
