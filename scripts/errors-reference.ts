@@ -26,7 +26,7 @@ Every error that a caller can get is a \`KommanderError\`. It has a \`code\` fro
 - **\`mayHaveCommitted\`**: whether the failed write may still take effect. If so, retry only a write that may take effect
   twice.
 
-[Errors and retries](../build/writes.md) explains how to use them.
+[Writes, retries and errors](../build/writes.md) explains how to use them.
 
 \`\`\`ts
 import { isKommanderError } from 'kommander';

@@ -29,13 +29,14 @@ const sessionMsMax = 120_000;
 const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 
 for (const [file, subject] of [
-  ['security', 'a secure cluster'],
-  ['members', 'growing, replacing and moving'],
-  ['partitions', 'splitting and merging'],
+  ['start/run-the-server', 'a first cluster'],
+  ['operate/security', 'a secure cluster'],
+  ['operate/members', 'growing, replacing and moving'],
+  ['operate/partitions', 'splitting and merging'],
 ] as const) {
   test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
     await inDirectory(async (directory) => {
-      const page = await withFreePorts(read(`docs/operate/${file}.md`));
+      const page = await withFreePorts(read(`docs/${file}.md`));
       await checkCommands(directory, fencesOf(page));
     });
   });

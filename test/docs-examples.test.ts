@@ -1,6 +1,6 @@
 // Every example of the documentation compiles as TypeScript, as strictly as users may ask for, also where it is written
 // without types: readers paste it into either. Only a whole file of JavaScript is checked as that. It is one run of the
-// compiler. Fences ```ts run of one page are one program; any
+// compiler. Fences ```ts run make up the programs of their page; any
 // other fence is one of its own, which may presume what its page has introduced in words. Which of them run, and what they
 // print, is the matter of docs-programs.test.ts. It uses the built package: `npm test` builds first.
 
@@ -11,9 +11,10 @@ import path from 'node:path';
 import { test } from 'node:test';
 import {
   complaintsOfCompiler,
-  type Fence,
   fencesOf,
   inDirectory,
+  isRun,
+  programsOf,
   read,
   root,
 } from './support/pages.ts';
@@ -62,10 +63,11 @@ interface Example {
 const examples: readonly Example[] = pages.flatMap((page) => {
   const name = page.replaceAll(/[/\\]/g, '-').replace(/\.md$/, '');
   const fences = fencesOf(read(page)).filter(({ language }) => languages.has(language));
-  const isPart = ({ mark }: Fence): boolean => mark === 'run';
-  const program = fences.filter(isPart).map(({ text }) => text);
+  const programs = programsOf(fences).map(
+    ({ text }, at): Example => ({ name: `${name}-program-${at + 1}`, language: 'ts', text }),
+  );
   const others = fences
-    .filter((fence) => !isPart(fence))
+    .filter((fence) => !isRun(fence))
     .map(
       ({ mark, text }, at): Example => ({
         name: `${name}-${at + 1}`,
@@ -73,8 +75,7 @@ const examples: readonly Example[] = pages.flatMap((page) => {
         text,
       }),
     );
-  if (program.length === 0) return others;
-  return [{ name, language: 'ts', text: program.join('\n') }, ...others];
+  return [...programs, ...others];
 });
 
 test('every example of the documentation compiles', async () => {

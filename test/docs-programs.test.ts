@@ -1,5 +1,6 @@
 // The programs of the documentation run. In a guide, a fence ```ts run is code that runs: all of them on one page are
-// one program, in their order, and the page's ```text output fences are what it prints. A fence ```ts file=NAME is a file
+// one program, in their order, until ```ts run new begins another. The ```text output fences are what it prints.
+// A fence ```ts file=NAME is a file
 // that a test of its own runs. (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built
 // package: `npm test` builds first.
 
@@ -18,6 +19,8 @@ import {
   fencesOf,
   guides,
   inDirectory,
+  isRun,
+  programsOf,
   read,
   runProgram,
   withFreePorts,
@@ -26,9 +29,14 @@ import { freePorts } from './support/ports.ts';
 
 const pages = [...guides, 'docs/reference/security.md', 'docs/reference/client.md'];
 
-/** Guides with fragments that are compiled only. */
-const withFragments =
-  /\/(?:backup-and-recovery|discovery|partitions|simulate-your-service|state-machines)\.md$/;
+/** The number of fragments in a guide that are compiled only. */
+const fragmentCounts: Readonly<Record<string, number>> = {
+  'docs/build/bytes-and-adapters.md': 2,
+  'docs/build/testing.md': 1,
+  'docs/operate/backup-and-recovery.md': 1,
+  'docs/operate/discovery.md': 3,
+  'docs/operate/partitions.md': 1,
+};
 /** Files of the guides that a test of their own runs. */
 const filesWithTest: readonly string[] = [
   'docs/operate/security.md file=leader.mjs',
@@ -36,38 +44,31 @@ const filesWithTest: readonly string[] = [
 ];
 
 test('every example of the guides is run', () => {
-  const idle = guides
-    .filter((guide) => !withFragments.test(guide))
-    .flatMap((guide) =>
-      fencesOf(read(guide))
-        .filter(
-          ({ language, mark }) => /^(?:[jt]s|mjs|\w+script)$/.test(language) && mark !== 'run',
-        )
-        .map(({ mark }) => `${guide} ${mark}`),
-    );
+  const idle = guides.flatMap((guide) =>
+    fencesOf(read(guide))
+      .filter((fence) => /^(?:[jt]s|mjs|\w+script)$/.test(fence.language) && !isRun(fence))
+      .slice(fragmentCounts[guide] ?? 0)
+      .map(({ mark }) => `${guide} ${mark}`),
+  );
   assert.deepEqual(idle, filesWithTest);
 });
 
 for (const guide of pages) {
-  const fences = fencesOf(read(guide));
-  const program = fences
-    .filter(({ language, mark }) => mark === 'run' && language !== 'sh')
-    .map(({ text }) => text);
-  if (program.length === 0) continue;
-  const expected = fences.filter(({ mark }) => mark === 'output').map(({ text }) => text);
-  test(`the code of ${guide} runs, and prints what the page says`, async (t) => {
-    await inDirectory(async (directory) => {
-      let text = program.join('\n');
-      // One server stands for the cluster that the page's reader has started.
-      if (text.includes("'kommander/client'"))
-        text = text.replace(/http:\/\/127\.0\.0\.1:710\d/g, await singleServer(t));
-      text = await withFreePorts(text);
-      await writeFile(path.join(directory, 'program.ts'), text);
-      const printed = await runProgram(directory, 'program.ts');
-      // A program of tests prints a report with times; it has failed if one of them has.
-      if (!text.includes("'node:test'")) assert.equal(printed, expected.join(''));
+  for (const [at, program] of programsOf(fencesOf(read(guide))).entries()) {
+    test(`program ${at + 1} of ${guide} runs, and prints what the page says`, async (t) => {
+      await inDirectory(async (directory) => {
+        let { text } = program;
+        // One server stands for the cluster that the page's reader has started.
+        if (text.includes("'kommander/client'"))
+          text = text.replace(/http:\/\/127\.0\.0\.1:710\d/g, await singleServer(t));
+        text = await withFreePorts(text);
+        await writeFile(path.join(directory, 'program.ts'), text);
+        const printed = await runProgram(directory, 'program.ts');
+        // A program of tests prints a report with times; it has failed if one of them has.
+        if (!text.includes("'node:test'")) assert.equal(printed, program.output);
+      });
     });
-  });
+  }
 }
 
 test('the service of the first guide serves from three processes, survives a kill, and ends in order under load', async () => {

@@ -1,4 +1,4 @@
-# Three nodes on one machine. See docs/operate/containers.md.
+# Three nodes on one machine. See docs/operate/deploy.md#containers.
 name: kommander
 
 x-node: &node

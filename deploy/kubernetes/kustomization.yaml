@@ -1,4 +1,4 @@
-# Three nodes with mutual TLS. They need the secret "kommander": see docs/operate/kubernetes.md.
+# Three nodes with mutual TLS. They need the secret "kommander": see docs/operate/deploy.md#kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: kommander

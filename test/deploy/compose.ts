@@ -35,7 +35,7 @@ export async function check(image: Image): Promise<void> {
   copyRecipe('compose');
   const configuration = (): Promise<string> => shell('docker-compose config --format json');
   await assert.rejects(configuration(), /set it in \.env/);
-  await shell(guideCommands('containers', 'Docker Compose'));
+  await shell(guideCommands('Docker Compose'));
   const { services } = JSON.parse(await configuration()) as Pick<Project, 'services'>;
   passed('docker compose config accepts the file, but not without credentials');
 

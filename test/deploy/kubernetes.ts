@@ -22,7 +22,7 @@ export async function check(image: Image): Promise<void> {
   );
   await startControlPlane();
   const kubelet = await startKubelet(image, network);
-  assert.doesNotMatch(await follow('Install'), /Warning/);
+  assert.doesNotMatch(await follow('Install the manifests'), /Warning/);
   setDefaultCACertificates(['control/ca.pem', 'certs/ca.pem'].map((file) => readFileSync(file)));
   await inPod(kubelet, ...image.healthCheck);
   await soon(() => inPod(kubelet, 'kommander', 'explain'));
@@ -56,7 +56,7 @@ async function update(kubelet: Kubelet): Promise<void> {
   const addresses = (): string[] => [...kubelet.running.values()].map(({ address }) => address);
   const before = addresses();
   kubelet.readyCountMin = 3;
-  await follow('Update');
+  await follow('Update the pods');
   assert.equal(new Set([...before, ...addresses()]).size, 6);
   assert.equal(kubelet.readyCountMin, 2, 'one pod at a time is not ready');
 }
@@ -75,10 +75,10 @@ async function drain(kubelet: Kubelet): Promise<void> {
 }
 
 async function scale(kubelet: Kubelet): Promise<void> {
-  await follow('Add a node');
+  await follow('Add a pod');
   assert.equal(kubelet.ready.size, 4);
   await inPod(kubelet, 'kommander', 'members', 'remove', 'kommander-3');
-  await follow('Remove a node');
+  await follow('Remove a pod');
   assert.equal(kubelet.running.size, 3);
 }
 
@@ -96,7 +96,7 @@ async function loseVolume(kubelet: Kubelet): Promise<void> {
 }
 
 function follow(heading: string): Promise<string> {
-  return shell(`exec 2>&1\n${guideCommands('kubernetes', heading)}`);
+  return shell(`exec 2>&1\n${guideCommands(heading)}`);
 }
 
 /** With the newest token. */

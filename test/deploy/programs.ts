@@ -47,11 +47,11 @@ export async function soon<Result>(
   }
 }
 
-/** The first block of commands below a heading. */
-export function guideCommands(guide: string, heading: string): string {
-  const text = readFileSync(path.join(projectRoot, `docs/operate/${guide}.md`), 'utf8');
-  const section = text.split('\n## ').find((each) => each.startsWith(`${heading}\n`));
-  return must(/```sh\n(.*?)```/s.exec(section ?? '')?.[1], `${guide} has commands in ${heading}`);
+/** The first block of commands below a heading of the guide to deployment. */
+export function guideCommands(heading: string): string {
+  const text = readFileSync(path.join(projectRoot, 'docs/operate/deploy.md'), 'utf8');
+  const section = text.split('\n### ').find((each) => each.startsWith(`${heading}\n`));
+  return must(/```sh\n(.*?)```/s.exec(section ?? '')?.[1], `the guide has commands in ${heading}`);
 }
 
 /** Makes a folder in the working directory, and returns its absolute path. */

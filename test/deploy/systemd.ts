@@ -22,14 +22,14 @@ const settingsFile = '/etc/kommander/kommander.json';
 
 export async function check(image: Image): Promise<void> {
   copyRecipe('systemd');
-  await shell(guideCommands('systemd', 'Credentials'));
+  await shell(guideCommands('Create credentials'));
   setDefaultCACertificates([readFileSync('certs/ca.pem')]);
   const network = await openNetwork();
   const start = (name: string): Promise<Machine> => boot(image, network, name);
   const machines = await Promise.all([start('a'), start('b'), start('c')]);
   const [a, b, c] = machines;
   network.publish(machines.map(({ host, address }) => [host, address]));
-  for (const machine of machines) await machine.shell(guideCommands('systemd', 'Install'));
+  for (const machine of machines) await machine.shell(guideCommands('Install the unit'));
   for (const machine of machines) await ready(machine);
   passed('three machines form a cluster');
   await checkHardening(a);
@@ -38,7 +38,7 @@ export async function check(image: Image): Promise<void> {
   const client = createClient({ urls: machines.map(({ url }) => url), token });
   const figures = await underLoad(client, async () => {
     await checkReload(a);
-    for (const machine of machines) await machine.shell(guideCommands('systemd', 'Restart'));
+    for (const machine of machines) await machine.shell(guideCommands('Restart the nodes'));
     await b.shell('systemctl kill --signal KILL kommander');
     await reaches(b, { NRestarts: '1', SubState: 'running' });
     await ready(b);
@@ -70,7 +70,7 @@ async function checkHardening(machine: Machine): Promise<void> {
 
 async function checkReload(machine: Machine): Promise<void> {
   const MainPID = await property(machine, 'MainPID');
-  await machine.shell(guideCommands('systemd', 'Reload'));
+  await machine.shell(guideCommands('Reload the unit'));
   await logs(machine, /"changed":\["logLevel"\],"needsRestart":\[\]/);
   const reloadAfter = (edit: string): Promise<string> =>
     machine.shell(`sed -i '${edit}' ${settingsFile}; systemctl reload kommander`);

@@ -32,6 +32,31 @@ export function fencesOf(markdown: string): Fence[] {
   );
 }
 
+export interface Program {
+  text: string;
+  /** What the page says that the program prints. */
+  output: string;
+}
+
+/** The fences marked `run` are one program, in their order, until one marked `run new` begins the next. */
+export function programsOf(fences: readonly Fence[]): Program[] {
+  const programs: Program[] = [];
+  for (const fence of fences) {
+    const isPart = isRun(fence) && /^(?:[jt]s|mjs|\w+script)$/.test(fence.language);
+    if (isPart && (programs.length === 0 || fence.mark === 'run new'))
+      programs.push({ text: '', output: '' });
+    const program = programs.at(-1);
+    if (program === undefined) continue;
+    if (isPart) program.text += `${fence.text}\n`;
+    if (fence.mark === 'output') program.output += fence.text;
+  }
+  return programs;
+}
+
+export function isRun({ mark }: Fence): boolean {
+  return mark === 'run' || mark === 'run new';
+}
+
 /** Targets of links, outside of code. */
 export function linksOf(markdown: string): string[] {
   const text = markdown.replace(/^```[\s\S]*?^```$/gm, '').replace(/`[^`\n]*`/g, 'code');

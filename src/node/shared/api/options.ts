@@ -61,7 +61,7 @@ export interface NodeOptions {
    */
   readonly keyRouting?: KeyRouting;
   /**
-   * [Voters of each partition](docs/operate/balance.md); 0 means all nodes. The option counts until
+   * [Voters of each partition](docs/operate/partitions.md#place-and-balance); 0 means all nodes. The option counts until
    * the cluster has a factor, which `setBalance` changes. Range: 0 to 1,024. Default: 0.
    */
   readonly replicationFactor?: number;
@@ -159,7 +159,7 @@ export interface NodeOptions {
    */
   readonly proposalTimeoutMs?: number;
   /**
-   * Milliseconds for which a leader remembers an [idempotency key](docs/build/retries.md) or the
+   * Milliseconds for which a leader remembers an [idempotency key](docs/build/writes.md#retries) or the
    * decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
    */
   readonly sessionMs?: number;
@@ -198,7 +198,7 @@ export interface NodeOptions {
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
    * Bytes of log since the last checkpoint after which the leader [creates
-   * one](docs/build/state-machines.md#how-long-the-log-gets), if its last snapshot is not larger;
+   * one](docs/build/bytes-and-adapters.md#how-long-the-log-gets), if its last snapshot is not larger;
    * 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
@@ -214,7 +214,7 @@ export interface NodeOptions {
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
-   * Whether writes that may add data are refused when this node's [memory](docs/operate/memory.md)
+   * Whether writes that may add data are refused when this node's [memory](docs/operate/disks-and-memory.md#memory)
    * is nearly full, and a state that does not fit is not restored. Default: `true`.
    */
   readonly memoryGuard?: boolean;
@@ -234,7 +234,7 @@ export interface NodeOptions {
    */
   readonly memoryGauge?: MemoryGauge;
   /**
-   * Whether this node [compares replicas](docs/operate/compare-replicas.md) without being asked.
+   * Whether this node [compares replicas](docs/operate/troubleshooting.md#replicas-differ) without being asked.
    * Default: `true`.
    */
   readonly compareReplicas?: boolean;
