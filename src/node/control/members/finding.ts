@@ -131,7 +131,7 @@ export async function askLeader(
   return { reason, leader: typeof details?.leader === 'string' ? details.leader : undefined };
 }
 
-export function earlierVersion({ id }: Partition, nodeId: NodeId): KommanderError {
+function earlierVersion({ id }: Partition, nodeId: NodeId): KommanderError {
   const reason = `"${nodeId}" runs an earlier version, which cannot do this: upgrade all nodes first`;
   return new KommanderError(`the members cannot be changed now: ${reason}`, {
     code: 'MEMBERSHIP_REFUSED',

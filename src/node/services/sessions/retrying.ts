@@ -83,7 +83,7 @@ export class Submission implements RetryPolicy {
     return retry(this.#services.peers, this.#routing.limits, this, Submission.#attempt);
   }
 
-  static #attempt(submission: Submission): Promise<Outcome> {
+  static #attempt(this: void, submission: Submission): Promise<Outcome> {
     const services = submission.#services;
     const request = submission.#request;
     const { replicas } = services;
