@@ -28,6 +28,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
   'node/shared/formats/meta.ts#decodeMetadata':
     'only gives an error its type; its callers are fuzzed',
+  'node/replica/snapshots/pieces.ts#readPieceOf': 'not from bytes: it reads a file into a buffer',
   'node/replica/snapshots/piece-buffers.ts#readPiece':
     'reads a snapshot store, whose files are fuzzed',
   'node/control/members/readmission.ts#readmissionOf': 'not from bytes: what is under way',
