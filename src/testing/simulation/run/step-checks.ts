@@ -3,6 +3,8 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { hasLeft } from '../../../node/control/gossip/roster.ts';
+import { checkNodeInvariants, checkReplicaInvariants } from '../../../node/replica/invariants.ts';
+import type { Replicas } from '../../../node/replica/state/context.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { lastTerm, termAt } from '../../../raft/log.ts';
 import { quorumIndex } from '../../../raft/quorum.ts';
@@ -62,6 +64,8 @@ function checkLife(world: World, life: Life): void {
     noteRefused(world, life);
     return;
   }
+  const isOpen = host.node.state !== 'closed';
+  if (isOpen) checkNode(life, host.replicas);
   for (const partition of host.replicas.partitions.values()) {
     const { id, raft, stopped } = partition;
     if (partition.retention.holds.size > 0) checkHolds(life, partition);
@@ -75,6 +79,7 @@ function checkLife(world: World, life: Life): void {
       noteStopped(world, life, id, stopped);
       return;
     }
+    if (isOpen) checkNode(life, host.replicas, partition);
     checkLedger(world, life, partition);
     checkSleep(world, life, partition);
     let watch = life.watches.get(id);
@@ -89,6 +94,17 @@ function checkLife(world: World, life: Life): void {
     if (raft.role === Role.leader && (isChanged || watch.isInheriting)) {
       noteLeaderStates(world, life, partition, { watch, wasLeader });
     }
+  }
+}
+
+/** Checks the invariants of one replica, or without a partition those of the node. */
+function checkNode({ seat }: Life, replicas: Replicas, partition?: Partition): void {
+  try {
+    if (partition === undefined) checkNodeInvariants(replicas);
+    else checkReplicaInvariants(replicas, partition);
+  } catch (error) {
+    const what = `${seat.nodeId}: ${error instanceof Error ? error.message : String(error)}`;
+    throw new ViolationError('The invariants of a node hold', what, partition?.id, error);
   }
 }
 
