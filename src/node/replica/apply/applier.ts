@@ -83,7 +83,7 @@ function execute(
   }
 }
 
-/** What is applied in one call. Entries beyond a pause, or beyond what a start has room for, go back to the front of the queue. */
+/** Chooses the entries for one call of the state machine. Entries beyond a pause, or beyond what fits into memory during a start, go back to the front of the queue. */
 function nextBatch(
   replicas: Replicas,
   partition: Partition,
@@ -194,7 +194,7 @@ function applySystem(
   });
 }
 
-/** Replaces the state by a held snapshot, and releases that. Only for a unit or a pause of the applier. */
+/** Replaces the state by a held snapshot, and ends the hold. Only a unit or a pause of the applier may call this. */
 export async function restoreApplied(
   replicas: Replicas,
   partition: Partition,

@@ -15,10 +15,10 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { machineFailed } from './machine-failed.ts';
 
-/** Takes one result per entry, or nothing. It is not called once the node is closed. */
+/** Takes one result per entry, or undefined without results. It is not called once the node is closed. */
 type Done = (results: readonly unknown[] | undefined) => void;
 
-/** For entries of the application alone. @returns a promise if the state machine does @throws APPLY_FAILED */
+/** Delivers entries of which none is the ledger's. @returns a promise if the state machine does @throws APPLY_FAILED */
 export function deliverPlain(
   replicas: Replicas,
   partition: Partition,
@@ -30,7 +30,7 @@ export function deliverPlain(
   return deliver(replicas, partition, committed, done);
 }
 
-/** The same, with entries of the ledger among them. The result of each of those is an `Outcome`. */
+/** As `deliverPlain`, with entries of the ledger among them. The result of a ledger's entry is an `Outcome`. */
 export function deliverWithLedger(
   replicas: Replicas,
   partition: Partition,
@@ -45,7 +45,7 @@ export function deliverWithLedger(
     const start = committed.length;
     const restored = entry.index <= restoreThroughIndex;
     for (const { index, term, timestamp, type, data } of commands) {
-      // A machine with its own store may have some of them already.
+      // A machine with its own store may have some of the commands already.
       if (index > machineIndex)
         committed.push(new PlainEntry(partition.id, index, term, timestamp, type, data, restored));
     }
@@ -90,7 +90,7 @@ function deliver(
   };
   let outcome: ReturnType<NonNullable<Partition['machine']>['apply']>;
   try {
-    // It gets a list of its own, which it may empty.
+    // The state machine gets a copy of the list, because it may empty the list.
     outcome = partition.machine?.apply([...entries]);
   } catch (error) {
     throw applyFailed(partition, entries, error);
@@ -114,7 +114,7 @@ function committedEntries(
 ): CommittedEntry[] {
   const committed = new Array<CommittedEntry>(entries.length);
   for (let at = 0; at < entries.length; ) {
-    // `subarray` would look these up for every entry of a run.
+    // `subarray` would look the buffer and its offset up again for every entry of a run.
     const { bytes } = entries[at] as Entry;
     const { buffer, byteOffset } = bytes;
     for (; at < entries.length && entries[at]?.bytes === bytes; at++) {

@@ -1,4 +1,4 @@
-// Decides how many applied entries stay in memory. Those that nobody needs go early: the collector copies whatever survives.
+// Decides how many applied entries stay in memory. Entries that nobody needs are dropped early, because the garbage collector copies whatever survives.
 
 import { trimLog } from '../../../raft/raft.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
@@ -12,7 +12,7 @@ const nodeCachedEntriesMax = 262_144;
  * Payload bytes of these entries. A partition above its share drops them as soon as they are applied.
  */
 const nodeCachedBytesMax = 268_435_456;
-/** Kept although nobody needs them: a new leader may have to send them. */
+/** Entries that are kept although nobody needs them now: a new leader may have to send them. */
 const spareEntries = 16;
 /** Limits of one partition's share. */
 const cachedEntries = { min: 128, max: 4_096 } as const;
@@ -40,7 +40,7 @@ export function trimCache(partition: Partition, partitionCount: number): void {
     trimLog(partition.raft, throughIndex);
 }
 
-/** Up to here, no follower and no feed will ask for an entry. */
+/** The index up to which no follower and no feed will ask for an entry. */
 function lastUnneeded({ raft, feeding }: Partition): LogIndex {
   if (feeding !== undefined) return 0;
   let index = raft.log.appliedIndex - spareEntries;

@@ -51,7 +51,7 @@ export function enqueueNext({ applying }: Partition, unit: ApplyUnit): void {
   applying.units.unshift(unit);
 }
 
-/** Notes that a snapshot, its own store, a split or a merge has brought the state machine to this original index. */
+/** Notes the original index that the state machine has reached by a snapshot, a split or a merge, or has found in its own store. */
 export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
   applying.machineIndex = index;
 }

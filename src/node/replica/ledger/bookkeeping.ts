@@ -22,9 +22,9 @@ import {
 } from '../state/ledger.ts';
 import { ticketName } from './ticket-names.ts';
 
-/** Decisions that a ledger remembers. To forget one early is safe: a ticket that is not open cannot be decided. */
+/** Decisions that a ledger remembers. Forgetting a decision early is safe, because a ticket that is not open cannot be decided again. */
 export const decidedMax = 16_384;
-/** Bytes of results in a ledger. Above this, the largest and then the oldest ones go; their receipts stay. */
+/** Bytes of results in a ledger. Above this limit, the largest and then the oldest results are dropped; their receipts stay. */
 export const resultBytesMax = 33_554_432;
 
 type Applied = Pick<Receipt, 'place' | 'results'>;
@@ -39,7 +39,7 @@ export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): R
       throughIndex: index,
     };
   }
-  // A ledger that is ahead has had this entry, but a caller may still wait for its receipt.
+  // A ledger that is ahead of the log has had this entry. A caller may still wait for its receipt, so the entry is applied to a scratch ledger.
   const changed = index > ledger.index ? ledger : newLedger();
   changed.index = index;
   switch (content.kind) {
@@ -155,7 +155,7 @@ export function absorb(ledger: Ledger, source: Ledger, index: LogIndex): void {
   ledger.forgottenStamp = Math.max(ledger.forgottenStamp, source.forgottenStamp);
   const own = [...ledger.decided.values()];
   const taken = receiptsOf(source).map((receipt) => ({ ...receipt, sinceIndex: index }));
-  // Of too many decisions, the oldest of both must go.
+  // If there are too many decisions, the oldest of both ledgers must go, so all receipts are added again by age.
   for (const receipt of own) forget(ledger, receipt);
   for (const receipt of [...own, ...taken].sort((a, b) => a.place.timestamp - b.place.timestamp))
     keep(ledger, receipt);
@@ -180,7 +180,7 @@ export function keep(ledger: Ledger, given: Receipt): void {
   forget(ledger, oldest);
 }
 
-/** The later write of a session. It stands for both, so it must move `forgottenStamp` past both when it is forgotten. */
+/** The receipt of the later of two writes of a session. It stands for both writes, so it has the higher stamp, which `forgottenStamp` takes when the receipt is forgotten. */
 function successor(former: Receipt, given: Receipt): Receipt {
   if (former.id === undefined || given.id === undefined) return given;
   const stamp = Math.max(former.id.stamp, given.id.stamp);
@@ -196,7 +196,7 @@ function forget(ledger: Ledger, receipt: Receipt): void {
   ledger.forgottenStamp = Math.max(ledger.forgottenStamp, receipt.id?.stamp ?? 0);
 }
 
-/** Frees a quarter of the budget at once, because it visits every receipt. */
+/** Frees a quarter of the budget at once, because each call visits every receipt. */
 function dropResults(ledger: Ledger): void {
   const weighed = receiptsOf(ledger).map((receipt) => ({ receipt, bytes: resultBytesOf(receipt) }));
   // Sizes within a power of two count as equal.

@@ -1,5 +1,4 @@
-// When a ticket's time is over. That is at its deadline, unless the node's time was corrected while the ticket was open: its
-// deadline was then computed in another time. Its age on the monotonic clock holds in either case, but begins anew at a restart.
+// Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on the monotonic clock holds in either case, but begins anew at a restart.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
@@ -7,7 +6,7 @@ import { nowMs } from '../../shared/context.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/ledger.ts';
 
-/** Leaves the decision to the deadline where monotonic clocks merely run at different rates. */
+/** Without a correction, a ticket's age counts only from this multiple of its life, because monotonic clocks run at different rates. */
 const ageMargin = 1.25;
 
 /** When this node first saw the ticket; now, if it has not. */

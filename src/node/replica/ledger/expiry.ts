@@ -1,5 +1,4 @@
-// The leader proposes an expiry when a ticket has passed its deadline or receipts are old enough. Their age is measured on the
-// monotonic clock, from when this replica had them: a wall clock that jumps, or a restart, never shortens it.
+// The leader proposes an expiry when a ticket has passed its deadline or receipts are old enough. The age of a receipt is measured on the monotonic clock, from when this replica first had it. So neither a wall clock that jumps nor a restart makes a receipt expire early.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { limitsOf } from '../../shared/call-options.ts';
@@ -17,7 +16,7 @@ import type { Partition } from '../state/partition.ts';
 import { isOverdue, sightingOf } from './deadlines.ts';
 import { submitAttempt } from './submitting.ts';
 
-/** Ticks between two looks. */
+/** Ticks between two reviews of a ledger. */
 const reviewTicks = 4;
 /** Marks per `sessionMs`. */
 const marksPerSession = 12;
@@ -57,10 +56,7 @@ function review(replicas: Replicas, partition: Partition, ledger: Ledger): void 
   });
 }
 
-/**
- * An expiry also ends every ticket whose deadline is before its timestamp. After a correction of the time these may be the
- * wrong ones: tickets then end one by one, and receipts wait.
- */
+/** An expiry also ends every ticket whose deadline is before the expiry's timestamp. After a correction of the time, these may be the wrong tickets: the overdue ones are then rolled back one by one, and the receipts wait. */
 function dueRequests(
   replicas: Replicas,
   ledger: Ledger,
@@ -78,7 +74,7 @@ function dueRequests(
   return [...overdue].map(({ ticket }) => ({ ...rollBack, ticket }));
 }
 
-/** Forgets what was `sessionMs` old when the grace began. */
+/** The expiry that forgets the receipts which were `sessionMs` old when the grace began. */
 function dueExpiry(replicas: Replicas, { marks, index }: Ledger): Expiry {
   const { sessionMs } = replicas.settings;
   const atMs = nowMs(replicas);
@@ -91,7 +87,7 @@ function dueExpiry(replicas: Replicas, { marks, index }: Ledger): Expiry {
   return { kind: 'expire', throughIndex: aged?.index ?? 0, throughStamp: grace?.stamp ?? 0 };
 }
 
-/** Never rejects: the next look tries again. */
+/** Never rejects: the next review tries again. */
 async function proposeExpiry(
   replicas: Replicas,
   partition: Partition,

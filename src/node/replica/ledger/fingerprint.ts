@@ -1,5 +1,4 @@
-// Tells a repetition of a write from another write with the same idempotency key. The order of the properties of JSON makes no
-// difference. Earlier releases compare a checksum of the bytes, so that is stored for as long as one of them may be asked.
+// Tells a repetition of a write from another write with the same idempotency key. The order of the properties of JSON makes no difference. Earlier releases compare a checksum of the bytes, so that checksum is stored for as long as a member may run an earlier release.
 
 import { crc32 } from 'node:zlib';
 import { encodeShared } from '../../../base/codec.ts';
@@ -11,12 +10,12 @@ import { jsonTail } from './json-tail.ts';
 
 type Content = Commands & { readonly kind: 'write' | 'prepare' };
 
-/** Checksums of bytes are below it, and those that disregard the order are not. */
+/** Checksums of bytes are below this number, and checksums that disregard the order are not. */
 const unorderedMin = 2 ** 32;
 
 export function fingerprintOf(replicas: Replicas, session: string, content: Content): number {
   if (!session.startsWith(keyPrefix)) return 0;
-  // The client repeats its own keys byte for byte.
+  // `kommander/client` repeats the writes of its own keys byte for byte.
   const mayDiffer = ownerOf(session) === keyPrefix && isAvailable(replicas.peers, 'fingerprints');
   return (mayDiffer ? unorderedChecksum(content) : undefined) ?? bytesChecksum(content);
 }

@@ -1,15 +1,13 @@
-// Finds the JSON object or array with which data ends, as a typed command or a value of the key-value store does, and hashes it
-// without regard to white space and the order of properties. Numbers and strings count as they are spelt, because parsing would
-// make large numbers equal. Receipts store the hash, so it must never change.
+// Finds the JSON object or array at the end of some data, such as a typed command or a value of the key-value store, and hashes it without regard to white space and the order of properties. Numbers and strings count as they are spelt, because parsing would make large numbers equal. Receipts store the hash, so it must never change.
 
 export interface JsonTail {
-  /** Of its opening bracket. */
+  /** The offset of the opening bracket. */
   readonly start: number;
   /** 32 bits. */
   readonly hash: number;
 }
 
-/** Deeper JSON is taken for bytes. */
+/** JSON that is nested deeper is treated as plain bytes. */
 export const jsonDepthMax = 128;
 
 const [quote, comma, backslash] = [0x22, 0x2c, 0x5c];
@@ -18,13 +16,13 @@ const seed = 0x811c_9dc5;
 
 interface Level {
   readonly isObject: boolean;
-  /** Of what follows this object or array in the property or array around it. */
+  /** The hash of what follows this object or array in the property or array around it. */
   readonly outerHash: number;
-  /** Of the hashes of the properties so far, which is the same in any order. */
+  /** The sum of the hashes of the properties so far, which is the same in any order. */
   sum: number;
 }
 
-/** Undefined if the data does not end with JSON. It reads backwards, so it need not know what comes before. */
+/** Undefined if the data does not end with JSON. The data is read backwards, so what comes before the JSON does not matter. */
 export function jsonTail(data: Uint8Array): JsonTail | undefined {
   const levels: Level[] = [];
   let hash = seed;

@@ -1,5 +1,4 @@
-// The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
-// ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
+// The leader decides what it appends for a request: the request itself, or an entry without effect. It judges by the applied ledger, so a request waits while the log may hold an entry about the same session or ticket that is not applied yet.
 
 import { checkUpgraded } from '../../peers/features.ts';
 import {
@@ -31,7 +30,7 @@ export const ticketLimits = { ticketsMax: 1_024, bytesMax: 33_554_432 } as const
 /** Sessions that each node may have in a full table, unless `queuedEntriesMax` is lower. */
 const nodeSessionsMin = 1_024;
 
-/** An expiry may decide any ticket. */
+/** The subject that an expiry claims, because an expiry may decide any ticket. */
 const allTickets = '*';
 
 /** Whether the leader must apply more of its log before it can judge the request. */
@@ -87,7 +86,7 @@ function judgeDecision(
   { kind, ticket, decision }: Extract<LedgerRequest, { readonly kind: 'decide' }>,
 ): LedgerEntry {
   const open = ledger.open.get(ticket);
-  // Through the log, because a leader that was deposed may not have heard of the ticket.
+  // Even this answer goes through the log, because a leader that was deposed may not have heard of the ticket.
   if (open === undefined) return { kind: 'recallDecision', ticket };
   if (isOverdue(replicas, open, replicas.time.hybrid.now()))
     return { kind, ticket, decision: 'expired', ...noCommands };
@@ -139,7 +138,7 @@ export function endClaim(ledger: Ledger, entry: LedgerEntry): void {
     countSession(ledger, entry.id.session, -1);
 }
 
-/** Entries that were claimed have not been appended. The leader starts over, as in a new term. */
+/** Called when claimed entries were not appended after all. The leader starts over, as in a new term. */
 export function dropClaims({ ledger }: Partition): void {
   if (ledger !== undefined) ledger.fenceTerm = 0;
 }

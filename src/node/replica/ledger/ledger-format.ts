@@ -28,7 +28,7 @@ import {
 } from '../state/ledger.ts';
 import { keep, receiptsOf } from './bookkeeping.ts';
 
-/** The tickets follow it, and then the receipts, up to the end of the part. */
+/** The head of the part. The tickets follow, and then the receipts, up to the end of the part. */
 interface Head extends Pick<Ledger, 'index' | 'forgottenStamp' | 'placeholders'> {
   readonly ticketCount: number;
 }
@@ -36,18 +36,18 @@ interface Head extends Pick<Ledger, 'index' | 'forgottenStamp' | 'placeholders'>
 /** What has not been decoded yet. */
 interface Input {
   reader: ByteReader;
-  /** They follow the bytes of `reader`. */
+  /** Pieces that follow the bytes of `reader`. */
   readonly pieces: Uint8Array[];
-  /** Of the part, behind `reader`. */
+  /** The bytes of the part that come after those of `reader`. */
   laterBytes: number;
-  /** Decoded since the last pause. */
+  /** The bytes decoded since the last pause. */
   sliceBytes: number;
 }
 
 /** Yields the growing ledger at each pause, and takes the next piece of the part then, if there is one left. */
 type Decoding<Result> = Generator<Ledger, Result, Uint8Array | undefined>;
 
-/** What a `Map` can hold. The limits of a ledger are far lower, but a merge adds two of them. */
+/** The most entries that a `Map` can hold. The limits of a ledger are far lower, but a merge adds two ledgers. */
 export const tableSizeMax = 16_777_216;
 
 export const receiptCodec: Codec<Receipt> = record<Receipt>({
@@ -101,9 +101,8 @@ export function encodeLedger(ledger: Ledger): Iterable<Uint8Array> {
 }
 
 /**
- * Decodes a part that arrives in pieces, so that it is never in memory as a whole. Open tickets keep views of them.
+ * Decodes a part that arrives in pieces, so that the part is never in memory as a whole. Open tickets keep views of the pieces.
  *
- * @param first the first piece
  * @param byteLength of the whole part
  * @throws MalformedBytesError
  */
@@ -152,7 +151,7 @@ function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): D
       if (!(error instanceof MalformedBytesError) || input.laterBytes === 0) throw error;
     }
     const rest = reader.bytes.subarray(start);
-    // With twice the bytes at each attempt, all attempts together cost no more than two.
+    // Each attempt has twice the bytes of the one before, so all attempts together cost at most twice the last one.
     const wantedBytes = Math.min(Math.max(1, rest.byteLength), input.laterBytes);
     while (input.pieces.reduce((sum, { length }) => sum + length, 0) < wantedBytes) {
       const hasPiece = yield* pause(input, ledger);
@@ -171,7 +170,7 @@ function* pause(input: Input, ledger: Ledger): Decoding<boolean> {
   return piece !== undefined;
 }
 
-/** Not a `Buffer`, because a state machine gets views of it. */
+/** The result is not a `Buffer`, because a state machine gets views of it. */
 function joined(pieces: readonly Uint8Array[]): Uint8Array {
   const { buffer, byteOffset, byteLength } = Buffer.concat(pieces);
   return new Uint8Array(buffer, byteOffset, byteLength);

@@ -71,7 +71,7 @@ function placeOf({ id }: Partition, entry: Entry): EntryPlace {
   };
 }
 
-/** The part of a snapshot, if one is needed. */
+/** The ledger as a part of a snapshot; undefined if the ledger is not in use. */
 export function ledgerBytes(ledger: Ledger | undefined): Iterable<Uint8Array> | undefined {
   return isInUse(ledger) ? encodeLedger(ledger) : undefined;
 }
@@ -82,7 +82,7 @@ export async function restoreLedger(
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
-  // Both sets of receipts need not fit into memory. Nothing is judged or stored by them before the restore has ended.
+  // The old receipts go first, so that memory need not hold both sets. Nothing is judged or stored by them before the restore has ended.
   partition.ledger?.writes.clear();
   partition.ledger?.decided.clear();
   partition.ledger = await storedLedger(replicas, partition, descriptor);
@@ -156,7 +156,7 @@ export async function storedLedger(
 async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
-  // A copy, because the state machine will get views of it, and the store may still own it.
+  // The piece is copied, because the state machine will get views of it while the store may still own it.
   const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
   let ledger: Ledger | undefined;
   for (let step = decoding.next(); step.done !== true; ) {

@@ -5,7 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import type { EntryPlace } from '../state/ledger.ts';
 
-/** The timestamp sets it apart from a ticket with the same index in a cluster that was restored from a backup. */
+/** The timestamp sets the name apart from that of a ticket with the same index in a cluster that was restored from a backup. */
 export function ticketName(
   { partitionId, index, timestamp }: EntryPlace,
   hash: number | undefined,
@@ -13,7 +13,7 @@ export function ticketName(
   return `t${partitionId}-${index}-${timestamp.toString(36)}${hash === undefined ? '' : `-${hash}`}`;
 }
 
-/** The hash whose owner has the ticket, or else its partition. @throws INVALID_ARGUMENT */
+/** Where a ticket is: with the owner of its hash, or without a hash in its partition. @throws INVALID_ARGUMENT */
 export function homeOfTicket(ticket: unknown): {
   readonly partitionId: PartitionId;
   readonly hash: number | undefined;

@@ -71,7 +71,7 @@ export function dropRetired(replicas: Replicas): void {
     const isBusy =
       storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
     if (replicas.partitions.has(partition.id)) {
-      // The source of a merge that is just storing its final state spares its target a transfer.
+      // The source of a merge may finish storing its final state, which spares the target a transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
@@ -121,7 +121,7 @@ function isLogRead(replicas: Replicas, { retention, feeding }: Partition): boole
 
 function dropLog(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
-  // A store cannot forget a partition, so this empty base remains of the partition.
+  // A store cannot forget a partition, so an empty base remains.
   const base = {
     index: raft.log.lastIndex + 1,
     term: raft.currentTerm,

@@ -1,6 +1,4 @@
-// Keeps writes and reads that were routed by another version of a range away from it. A request carries the version that
-// its node knew. The leader compares it with the applied one, and appends nothing while its log may hold a later one. So
-// every entry of a log belongs to the range at its place, and applying needs no check.
+// Keeps a partition from serving writes and reads that were routed by another version of its range. A request carries the version that its node knew. The leader compares that version with the applied one, and appends nothing while its log may hold a later one. So every entry belongs to the range that the partition has at the entry's index, and applying needs no check.
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode } from '../../../base/codec.ts';
@@ -59,7 +57,7 @@ export function stepIn(entry: Entry): RangeStep | undefined {
 }
 
 /**
- * Appends a step on the leader. All checks are made here: replicas apply it without a condition.
+ * Appends a step on the leader. All checks are made here, because replicas apply the step without a condition.
  *
  * @throws PARTITION_BUSY
  */
@@ -84,7 +82,7 @@ export function proposeStep(
   return outcome;
 }
 
-/** Adds what only the leader knows. */
+/** Adds to a step what only the leader knows. */
 function completed(replicas: Replicas, { id, raft }: Partition, step: RangeStep): RangeStep {
   const { voters, learners } = raft.confState;
   if (step.kind === 'split') return { ...step, voters, learners };

@@ -1,5 +1,4 @@
-// A replica may take a range from the memory of another one, and serve it before it has stored that state. Until then it
-// depends on the other's log, from which a restart makes the state again (docs/internals/partitions.md, "In memory").
+// A replica may take a range from the memory of another replica, and serve the range before it has stored that state. Until then its base is borrowed: a restart makes the state again from the log of the source (docs/internals/partitions.md, "In memory").
 
 import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
@@ -7,14 +6,14 @@ import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
-/** Whether these replicas can hand a range over in memory. A store of a machine's own cannot be made again from a log. */
+/** Whether these replicas can hand a range over in memory. A machine with its own store cannot, because a restart does not make that store again from a log. */
 export function canCopy(...partitions: readonly (Partition | undefined)[]): boolean {
   return partitions.every(
     (each) => each?.machine?.copyRange !== undefined && each.machine.appliedIndex === undefined,
   );
 }
 
-/** Whether the new partition of a split depends on this replica's log, whose base must not pass the split. */
+/** Whether the target of a split depends on this replica's log. The base of the log must then stay below the split. */
 export function isNeededBySplit(
   { ranges: { splitSources } }: Replicas,
   partition: Partition,
@@ -22,7 +21,7 @@ export function isNeededBySplit(
   return splitSources.size > 0 && [...splitSources.values()].includes(partition);
 }
 
-/** A loan to a stopped replica never ends, so its source could neither compact its log nor catch up by a snapshot. */
+/** Stops the sources of stopped targets. Such a target never stores its state, so its source could neither compact its log nor catch up by a snapshot. */
 export function stopStrandedSources(replicas: Replicas): void {
   for (const [{ id, stopped }, source] of replicas.ranges.splitSources) {
     if (stopped !== undefined && source.stopped === undefined && replicas.partitions.has(id))
@@ -35,7 +34,7 @@ export function durableSeal(replicas: Replicas, source: Partition): RangeState |
   const { durableBase } = source.storage;
   if (durableBase?.range?.sealedFor !== undefined) return durableBase.range;
   const { applied } = source.ranging;
-  // A restart applies this log ahead of its turn, which it cannot if that needs a third one.
+  // A restart applies the source's log ahead of its turn, which is impossible if the source itself depends on a third log.
   if (applied.sealedFor === undefined || isBorrowed(durableBase)) return undefined;
   return canCopy(source, replicas.partitions.get(applied.sealedFor)) ? applied : undefined;
 }

@@ -20,7 +20,7 @@ interface MovedRange {
 
 const neededMethods = ['snapshot', 'restore', 'snapshotRange', 'restoreRange'] as const;
 
-/** What the machine lacks for splits and merges, for a message; empty if nothing. */
+/** Names the methods that the machine lacks for splits and merges, for a message; empty if it has all. */
 export function missingMethods(machine: StateMachine | undefined): string {
   const missing = neededMethods.filter((name) => machine?.[name] === undefined);
   return missing.map((name) => `${name}()`).join(' and ');

@@ -1,5 +1,4 @@
-// Holds back the messages of a leader that this replica cannot take because of a split, a merge or its own removal. To Raft
-// they are late or lost. Where waiting does not help, the replica asks for a snapshot.
+// Holds back the messages of a leader that this replica cannot take because of a split, a merge or its own removal. To Raft, these messages are late or lost. Where waiting does not help, the replica asks for a snapshot.
 
 import { nothing, whole } from '../../../base/codec.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -21,7 +20,7 @@ import { sealedSource, stepIn } from './fence.ts';
 import { durableSeal } from './in-memory.ts';
 import { awaitedParent } from './splitting.ts';
 
-/** What the core gets of an append: all, its first entries, or nothing. @throws MalformedBytesError */
+/** Decides what the core gets of an append: the whole message, its first entries, or nothing. @throws MalformedBytesError */
 export function screenAppend(
   replicas: Replicas,
   partition: Partition,
@@ -62,7 +61,7 @@ export function noteRangeStored(replicas: Replicas, partition: Partition): void 
   endPauses(replicas.peers);
 }
 
-/** Screens the append that came too early once more; the leader would repeat it only after a heartbeat. */
+/** Screens a held append once more, because the leader would repeat it only after a heartbeat. */
 function resumeHeld(replicas: Replicas, partition: Partition): void {
   const { ranging } = partition;
   const { held } = ranging;
@@ -89,7 +88,7 @@ function firstMergeWithoutSource(
   return undefined;
 }
 
-/** @returns false once the replica has waited at this place for an election timeout */
+/** Holds an append back. @returns false once the log has ended at the same index for an election timeout */
 function tryHold(
   replicas: Replicas,
   { ranging, raft }: Partition,
@@ -103,7 +102,7 @@ function tryHold(
   return replicas.node.tickCount - sinceTick < replicas.settings.electionTicks;
 }
 
-/** The leader repeats its append, so a request that fails is made again. */
+/** A request that fails is made again when the leader repeats its append. */
 function askForSnapshot(replicas: Replicas, { id, ranging }: Partition, leader: NodeId): void {
   if (replicas.node.tickCount < ranging.askAtTick) return;
   ranging.askAtTick = replicas.node.tickCount + Math.ceil(replicas.settings.electionTicks / 4);
@@ -127,7 +126,7 @@ export const snapshotTopic: Topic<PartitionId, void, Replicas> = {
   answer(replicas, partitionId, from) {
     const partition = ledPartition(replicas, partitionId);
     const { raft, ranging, snapshots } = partition;
-    // Past the last merge, and past every entry that the replica can have from before it was added.
+    // The snapshot must be past the last merge, and past every entry that the replica can have from before it was added.
     const index = Math.max(ranging.sinceIndex, raft.confIndex);
     if ((snapshots.latest?.index ?? 0) < index) return wantSnapshotFrom(replicas, partition, index);
     guard(replicas, partition, () => offerSnapshot(raft, replicas.peers.replicaIds.get(from) ?? 0));

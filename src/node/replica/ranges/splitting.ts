@@ -1,6 +1,4 @@
-// Makes the new partition of a split out of this replica's own state. The state of the range becomes a snapshot, and the new
-// replica installs it as if a leader had sent it; or it is copied in memory (`in-memory.ts`). The new log continues from the index
-// and term of the split.
+// Makes the new partition of a split (the target) out of the state of this node's replica of the source. Either the state of the range becomes a snapshot, which the target installs as if a leader had sent it, or the state is copied in memory (`in-memory.ts`). The target's log continues from the index and term of the split.
 
 import { keyRange } from '../../../cluster/hash-ranges.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
@@ -58,7 +56,7 @@ export async function seedTarget(
   const known = replicas.partitions.get(targetId);
   if (known !== undefined && isBorrowed(known.storage.durableBase))
     return seedAgain(replicas, { ...applied, source, target: known });
-  // A replica that was added later passes the splits of the past.
+  // A replica that was added to the source after the split has no part in the target.
   if (!isMember(membersOf(applied), source.raft.id) || isRetired(replicas.cluster.map, targetId))
     return;
   const target = known ?? addPartition(replicas, targetId);
@@ -79,7 +77,7 @@ function canSplitInMemory(replicas: Replicas, { source, target, entry }: Split):
 /** The target begins with a borrowed base, and stores its state while it serves. */
 async function seedInMemory(replicas: Replicas, split: Split): Promise<void> {
   const { source, target } = split;
-  // Before the target's base: a restart that finds this base must apply the split again.
+  // The source's commit index must be durable no later than the target's base: a restart that finds this base must apply the split again.
   void enqueueCommit(replicas, source);
   const parts = [{ name: borrowedPart, byteLength: 0 }];
   guard(replicas, target, () =>
@@ -105,7 +103,7 @@ async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
   if (isHostStopped(replicas)) return;
   if (written !== undefined) {
     adoptSnapshot(target, written.stored.name);
-    // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
+    // If the target's leader has sent a snapshot in the meantime, the core ignores this one, and the sweep removes it.
     guard(replicas, target, () => seedLog(target.raft, baseOf(replicas, split, written)));
     sweepSnapshots(replicas, target);
   }
@@ -115,10 +113,10 @@ async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
   leadAfterSplit(replicas, split, split.entry.term);
 }
 
-/** At a start: the target had not stored its state yet. It keeps its log. */
+/** Repeats a split at a start, because the target had not stored its state yet. The target keeps its log. */
 async function seedAgain(replicas: Replicas, split: Split): Promise<void> {
   const { source, target } = split;
-  // This needs no room on the disk.
+  // A copy in memory needs no room on the disk.
   if (canCopy(source, target)) return copyToTarget(replicas, split);
   const written = await storeRange(replicas, split);
   if (target.stopped !== undefined) throw target.stopped;
@@ -128,7 +126,7 @@ async function seedAgain(replicas: Replicas, split: Split): Promise<void> {
   await enqueueCommit(replicas, source);
 }
 
-/** Ends the loan of a replica that has stored a base of its own. Called when any base is durable. */
+/** Frees the source of a split once the target has stored a base of its own. Called whenever a base is durable. */
 export function noteTargetStored(replicas: Replicas, target: Partition): void {
   const source = replicas.ranges.splitSources.get(target);
   const { durableBase } = target.storage;
@@ -172,7 +170,11 @@ export function awaitedParent(replicas: Replicas, partition: Partition): Partiti
   return parent.ranging.applied.version < origin.version ? parent : undefined;
 }
 
-/** Tries until the disk takes it, because the log cannot continue before. @returns undefined if it is no longer needed */
+/**
+ * Stores the state of the range as a snapshot. It tries until the disk takes the snapshot, because the source cannot apply further entries before.
+ *
+ * @returns undefined if the snapshot is no longer needed
+ */
 async function storeRange(
   replicas: Replicas,
   { source, target, entry, step }: Split,

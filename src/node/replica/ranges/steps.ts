@@ -41,14 +41,14 @@ export async function tryApplyStep(
   ranging.isChanging = true;
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
   settleApplied(partition, [stored], undefined);
-  // Readers that were just answered go first, and so does a snapshot that still reads the state.
+  // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
   await partition.snapshots.taking;
-  // Listeners hear of it before the new owner serves the keys.
+  // Listeners hear of the move before the new owner serves the keys.
   if (step.kind !== 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // A machine with its own store may have this step already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
-    // Its index does not show the step, so a restart must get here again before anybody sees its state.
+    // The index in a machine's own store does not show the step. So the commit index is stored first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
     if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
     if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
@@ -56,10 +56,10 @@ export async function tryApplyStep(
     else await takeSource(replicas, partition, { step, index: entry.index });
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
-    // The ledger is not in that store.
+    // The machine's own store has the merge, but the ledger is not in that store.
     await takeSource(replicas, partition, { step, index: entry.index });
   } else if (step.kind === 'seal' && canCopy(partition) && applying.isRestored) {
-    // From then on, the log stands in for a snapshot of the final state.
+    // With the commit index stored, the log stands in for a snapshot of the final state.
     await enqueueCommit(replicas, partition);
   }
   if (step.kind === 'split') splitLedger(replicas, partition, partition, { entry, step });
@@ -67,7 +67,7 @@ export async function tryApplyStep(
   noteRange(ranging, { version: step.version, sealedFor, isEmptied: false }, stored.index);
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
-  // During a restart, a machine with its own store may already lack the keys of a later split: `storeRanges` does it then.
+  // During a restart, a machine with its own store may already lack the keys of a later split, so `storeRanges` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
   return !isHostStopped(replicas);
 }

@@ -1,5 +1,4 @@
-// Where a checkpoint lets the log begin. Most state machines are stored as a snapshot (`snapshots.ts`). Without a state machine,
-// or with one that has its own store, only the ledger is stored, if there is one.
+// Decides where the log begins after a checkpoint. Most state machines are stored as a snapshot (`snapshots.ts`). Without a state machine, or with one that has its own store, only the ledger is stored, if there is one.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
@@ -29,7 +28,7 @@ export function takeCheckpoint(
   const { machine } = partition;
   const position = { index: entry.index, term: entry.term };
   if (machine === undefined) return markLogOnly(replicas, partition, entry);
-  // The base of a sealed partition must remain a snapshot: the target of its merge reads it.
+  // The base of a sealed partition must remain a snapshot, because the target of the merge reads that snapshot.
   if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
     return markDurable(replicas, partition, position, machine);
   // Without `snapshot()`, a restart needs the whole log.
@@ -37,7 +36,7 @@ export function takeCheckpoint(
   return takeSnapshot(replicas, partition, position);
 }
 
-/** There is no state machine: a restart begins at the checkpoint. */
+/** Without a state machine, a restart begins at the checkpoint. */
 function markLogOnly(
   replicas: Replicas,
   partition: Partition,
@@ -60,7 +59,7 @@ function markLogOnly(
   return storeLedger(replicas, partition, { index, term, confState, descriptor }, use);
 }
 
-/** Stores a snapshot that has only the ledger. The ledger knows its own index, so it may be ahead of the place. */
+/** Stores a snapshot that has only the ledger. The ledger records its own index, so it may be ahead of `place`. */
 async function storeLedger(
   replicas: Replicas,
   partition: Partition,
@@ -97,7 +96,7 @@ async function markDurable(
     durableIndex >= givenIndex ? position.index : (storedIndex(partition.gaps, durableIndex) ?? 0);
   const term = termAt(log, index);
   const { applied: range, sinceIndex } = partition.ranging;
-  // The members and the range at `index` are unknown if they changed later. Leave it to the next checkpoint.
+  // The members and the range at `index` are unknown if they changed later. The next checkpoint moves the base then.
   if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
   const machineIndex = Math.min(givenIndex, durableIndex);
   const descriptor = { clock, machineIndex, range };

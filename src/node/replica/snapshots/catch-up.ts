@@ -1,5 +1,4 @@
-// A leader keeps its log for a follower that is working it off. Otherwise the next checkpoint would drop what the follower
-// lacks, and under steady writes it would get one snapshot after the other without ever catching up.
+// A leader keeps its log for a follower that is catching up. Otherwise the next checkpoint would drop the entries that the follower lacks, and under steady writes the follower would get one snapshot after the other without ever catching up.
 
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
@@ -12,22 +11,22 @@ import { lastSnapshotBytes } from './stored.ts';
 
 /** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */
 const keptIntervalsMax = 8;
-/** Election timeouts for which such a follower may be silent: restoring a large state may block its process. */
+/** Election timeouts for which a follower that catches up may be silent: restoring a large state may block its process. */
 const silentElectionsMax = 30;
 /** Checkpoints whose place in the log is remembered. */
 const checkpointMarksMax = 64;
 
 interface Need {
   readonly replicaId: ReplicaId;
-  /** It needs the entries after this one. */
+  /** The follower needs the entries after this index. */
   readonly index: LogIndex;
 }
 
-/** Notes how much had been applied at a checkpoint, by which the kept log is weighed. */
+/** Notes how many bytes had been applied at a checkpoint. The size of the kept log is estimated from these marks. */
 export function markCheckpoint({ retention, raft }: Partition, index: LogIndex): void {
   const { checkpointMarks: marks } = retention;
   while ((marks[1]?.index ?? Infinity) <= raft.log.compactedIndex) marks.shift();
-  // Without the second mark, the log is taken for longer than it is, never for shorter.
+  // Dropping the second mark may make the estimate too high, but never too low.
   if (marks.length >= checkpointMarksMax) marks.splice(1, 1);
   marks.push({ index, bytes: retention.appliedBytes });
 }
@@ -51,7 +50,7 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
     const keptBytes = bytesAfter(partition, index);
     const isReceiving = progress.snapshotIndex !== undefined;
     const backlogBytes = isReceiving ? keptBytes : (former?.get(replicaId)?.backlogBytes ?? 0);
-    // No more than is still free: a follower is no reason to fill the leader's disk.
+    // The leader keeps no more bytes than its disk still has free: a follower is no reason to fill the disk.
     const freeBytes = replicas.wal.space?.()?.freeBytes ?? Infinity;
     const bytesMax = Math.min(backlogBytes + growthBytesMax(replicas, partition), freeBytes);
     if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { heardAtTick, backlogBytes });
@@ -66,7 +65,7 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
   else replicas.checkpoints.catchingUp.delete(partition);
 }
 
-/** The follower for which the most is kept. */
+/** The follower for which the most entries are kept. */
 export function lowestCatchUp({ raft, retention }: Partition): Need | undefined {
   let lowest: Need | undefined;
   for (const replicaId of retention.catchUps?.keys() ?? []) {
@@ -85,7 +84,7 @@ function heardTickOf(
   formerTick: number | undefined,
 ): number | undefined {
   const { nextIndex = Infinity, snapshotIndex } = raft.progress.get(replicaId) ?? {};
-  // Entries that are on their way need not be kept; `trailingEntries` is for those that get lost.
+  // Entries that are on their way need not be kept; `trailingEntries` covers those that get lost.
   const isBehind = snapshotIndex !== undefined || nextIndex <= retention.allowedIndex;
   if (formerTick === undefined && !isBehind) return undefined;
   if (hasContact(replicas.peers, replicas.peers.nodeIds.get(replicaId) ?? ''))
@@ -100,7 +99,7 @@ function neededIndex({ state, matchIndex, nextIndex }: Progress): LogIndex {
   return state === 'replicate' ? matchIndex : nextIndex - 1;
 }
 
-/** At least the size of the applied entries after `index`, as far as they were applied since the start. */
+/** An upper bound on the size of the entries after `index` that were applied since the start. */
 function bytesAfter({ retention }: Partition, index: LogIndex): number {
   const mark = retention.checkpointMarks.findLast((each) => each.index <= index);
   return retention.appliedBytes - (mark?.bytes ?? 0);

@@ -49,7 +49,7 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   const isLong =
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
-  // Write at most one byte of snapshot per byte of log: a large state gets fewer checkpoints.
+  // At most one byte of snapshot is written per byte of log, so a large state gets fewer checkpoints.
   return isLong && bytes >= lastSnapshotBytes(partition);
 }
 
@@ -83,7 +83,7 @@ function isSnapshotting({ checkpoints, snapshots }: Partition): boolean {
 export function proposeDueCheckpoints(replicas: Replicas): void {
   const { due, underWay } = replicas.checkpoints;
   for (const partition of underWay) {
-    // After this replica stopped or lost the leadership, the outcome may never arrive. Do not let it block others.
+    // After this replica stopped or lost the leadership, the outcome may never arrive, and must not block other checkpoints.
     const isLost = partition.raft.role !== Role.leader || !partition.checkpoints.isProposed;
     if (partition.stopped !== undefined || (isLost && !isSnapshotting(partition))) {
       underWay.delete(partition);

@@ -1,5 +1,4 @@
-// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined late lacks entries that the
-// others keep for a slow member. So it first looks for a voter that has them, and lets that one lead.
+// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined late lacks entries that the other voters keep for a slow member. So before it sends a snapshot, the leader looks for a voter that has those entries, and lets that voter lead.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -15,7 +14,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { LogSearch } from '../state/snapshots/snapshots.ts';
 
-/** For the answers of the voters, and again for each transfer. */
+/** Election timeouts that the leader waits for the answers of the voters, and again for each transfer of the leadership. */
 const waitElections = 2;
 
 /** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
@@ -37,7 +36,7 @@ export function seeksLongerLog(replicas: Replicas, partition: Partition): boolea
   return !snapshots.search.isOver;
 }
 
-/** Of the next entries that members need and this log lacks. A voter that lacks this one lacks the others too. */
+/** The highest entry that a member needs next and this log lacks. A voter that lacks this entry lacks the lower ones too. */
 function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
   let index = 0;
   for (const { nextIndex } of progress.values())
@@ -45,7 +44,7 @@ function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
   return index;
 }
 
-/** Tries each voter that has the entry once. */
+/** Offers the leadership once to each voter that has the entry. */
 async function handOver(
   replicas: Replicas,
   partition: Partition,

@@ -1,5 +1,4 @@
-// The size of a typed state is known only after a snapshot. So a node with a quota asks for a checkpoint when the size that it
-// knows may be wrong enough to matter.
+// The size of a typed state is known only after a snapshot. So a node with a quota asks for a checkpoint when the known size may be wrong enough to matter.
 
 import { instanceOf } from '../../../typed/machine.ts';
 import type { Replicas } from '../state/context.ts';
@@ -20,7 +19,7 @@ export function askForSizes(replicas: Replicas): void {
   )
     return;
   const bytesMin = isOver ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
-  // Deletes may have ended, and their partition may sleep.
+  // A node over its quota looks at all partitions, because one whose deletes have ended may sleep.
   for (const partition of isOver ? replicas.partitions.values() : replicas.turns.watched) {
     const { machine, applying, checkpoints } = partition;
     const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;

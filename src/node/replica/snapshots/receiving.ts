@@ -107,10 +107,7 @@ export function beginSnapshotReceive(
   );
 }
 
-/**
- * Whether the replica must wait for a later announcement. Until a quorum has stored the new partition of a split, the logs of
- * its source are the copies of that range, and no snapshot may replace them.
- */
+/** Whether the replica must wait for a later announcement. Until a quorum has stored the target of a split, the logs of the source are the only copies of that range, and no snapshot may replace them. */
 function isTooEarly(
   { cluster: { map } }: Replicas,
   { id, raft }: Partition,
@@ -165,7 +162,7 @@ function answer(
   isBroken: boolean,
 ): void {
   const { identity, from, writer } = receive;
-  // The number is unknown until the file is open; `openFile` answers then.
+  // The number of bytes is unknown until the file is open; `openFile` answers then.
   if (writer === undefined) return;
   if (isBroken) receive.isGapReported = true;
   transmit(replicas, from, Lane.control, {
@@ -190,7 +187,7 @@ export function handleSnapshotPiece(
   // The sender does not matter: the complete file is checked against the checksum that the leader announced.
   if (!isSame(receive.identity, item.snapshot)) return;
   const { bytes, offset } = item;
-  // A duplicate.
+  // The piece is a duplicate.
   if (offset < receive.receivedBytes) return;
   if (offset > receive.receivedBytes || !fits(receive, item)) {
     // Report each gap once: the pieces already in flight would trigger the same answer.
@@ -353,7 +350,7 @@ function install(
     stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(replicas, partition);
   if (isNeeded(partition, name)) return;
-  // Its leader was deposed, or a loan needs the log. Keep the file: the same bytes may be announced again.
+  // The core has not taken the snapshot: its leader was deposed, or the target of a split needs the log. The file stays, because the same bytes may be announced again.
   partition.snapshots.names.delete(name);
   partition.snapshots.draft = name;
   dropPassedDraft(replicas, partition);

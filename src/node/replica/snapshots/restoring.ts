@@ -24,11 +24,7 @@ import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
 
-/**
- * Queues a snapshot from the leader, which has replaced the log, for the state machine, behind everything that is
- * already waiting to be applied. Restoring it earlier would be unsafe: a machine with its own store discards its old
- * state, and after a crash the old log could not be replayed without it.
- */
+/** Queues a snapshot from the leader, which has replaced the log, behind everything that already waits to be applied. Restoring the snapshot before it is durable would be unsafe: a machine with its own store discards its old state, and after a crash the old log could not be replayed without that state. */
 export function enqueueRestore(replicas: Replicas, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
   enqueueUnit(replicas, partition, { kind: 'restore', snapshot });
@@ -43,7 +39,7 @@ export async function restoreState(
   snapshot: Snapshot,
 ): Promise<void> {
   const descriptor = descriptorOf(snapshot.data);
-  // The split has copied both.
+  // The split has already copied the ledger and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
   await restoreLedger(replicas, partition, descriptor);
   await restoreMachine(replicas, partition, snapshot);
@@ -63,7 +59,7 @@ async function restoreMachine(
   const { machine } = partition;
   if (machine === undefined) return;
   const descriptor = descriptorOf(snapshot.data);
-  // It only says where a log begins that a gap has moved up.
+  // Such a snapshot has no state: it only says where a log begins that a gap has moved up.
   if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
   let failure: unknown;
   try {
@@ -120,7 +116,7 @@ export async function restoreBase(
   const { machine } = partition;
   const snapshot = partition.snapshots.latest;
   if (partition.ranging.applied.isEmptied) {
-    // A crash may have come before its own store was emptied.
+    // A crash may have come before the machine's own store was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
@@ -130,12 +126,11 @@ export async function restoreBase(
   if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
-  // Its index does not show the ranges that it has given or taken; only the lost log did.
+  // The index of the machine's own store does not show which ranges it has given or taken; only the lost log did.
   if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
   const neededIndex = descriptor?.machineIndex ?? 0;
-  // A store that was emptied when its replica moved away has kept its index, and may not have restored this snapshot yet.
-  // Neither does the index of a rebuilt one tell whether it has its old state or the new one.
+  // The machine's own store may lack the snapshot although its index is that of the snapshot. A store keeps its index when it is emptied because its replica moved away, and the index of a rebuilt store does not tell the old state from the new one.
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
   const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;

@@ -1,7 +1,4 @@
-// Log retention. A checkpoint allows compaction up to an index; holds taken in this process, and followers that
-// catch up, can keep more. A partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still
-// lacks. The leader writes the index that all members have stored into the checkpoint entry, and every replica
-// respects it.
+// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds taken in this process, and followers that catch up, can keep more. A partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still lacks: the leader writes the index that all members have stored into the checkpoint entry, and every replica respects that index.
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
@@ -202,7 +199,7 @@ export function holdLog(
   };
 }
 
-/** Where the entry is stored. @throws INVALID_ARGUMENT */
+/** Turns an index that the application gave into that of the stored log. @throws INVALID_ARGUMENT */
 function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
   const { id, gaps, raft } = partition;
   const compactedIndex = originalIndex(gaps, raft.log.compactedIndex);
@@ -226,10 +223,7 @@ function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
   );
 }
 
-/**
- * Compacts after a hold was moved or released. Its owner may do that at any time, even after the node has stopped
- * writing.
- */
+/** Compacts after a hold was moved or ended. The owner of a hold may do so at any time, even after the node has stopped writing. */
 function compactBetweenTurns(replicas: Replicas, partition: Partition): void {
   if (replicas.node.state !== 'forming' && replicas.node.state !== 'running') return;
   // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these entries too.
@@ -260,7 +254,7 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   }
 }
 
-/** Only the leader knows; other replicas return undefined. */
+/** The member that has stored the least. Only the leader knows it; other replicas return undefined. */
 function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undefined {
   if (raft.role !== Role.leader) return undefined;
   const [slowest] = [...raft.progress].sort(([, a], [, b]) => a.matchIndex - b.matchIndex);

@@ -53,7 +53,7 @@ export function startSnapshotSend(
     isAnswered: false,
     sentBytes: 0,
     receivedBytes: 0,
-    // Announces it at the next tick.
+    // The next tick then announces the snapshot.
     silentTicks: Number.POSITIVE_INFINITY,
   };
   replicas.snapshots.sends.set(key, send);
@@ -93,7 +93,7 @@ export function tickSnapshotSends(replicas: Replicas): void {
       continue;
     }
     position += 1;
-    // The others are queued. Reporting progress keeps the core from timing them out before they start.
+    // Transfers beyond the limit are queued. Reporting progress keeps the core from timing them out before they start.
     if (position > replicas.settings.snapshotSendsMax) noteProgress(replicas, send);
     else tickSend(replicas, send);
   }
@@ -173,7 +173,7 @@ export function handleSnapshotProgress(
     send.receivedBytes = Math.max(send.receivedBytes, item.receivedBytes);
     send.sentBytes = Math.max(send.sentBytes, send.receivedBytes);
   }
-  // The receiver installs it now. For the core, the transfer ends with the replica's append response or a time-out.
+  // The receiver installs the snapshot now. For the core, the transfer ends with the replica's append response or a time-out.
   if (item.receivedBytes === byteLength) endTransfer(replicas, replicas.snapshots.sends, send);
   else pump(replicas, send, rules);
 }
@@ -232,7 +232,7 @@ function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): vo
   replicas.snapshots.allowance.bytes -= send.sentBytes - offset;
 }
 
-/** Whether bytes are left to send and the peer's window has room for another piece. */
+/** Whether the receiver has reported its position, bytes are left to send, and the peer's window has room for another piece. */
 function hasNext(replicas: Replicas, send: SnapshotSend): boolean {
   if (!send.isAnswered || send.sentBytes >= send.identity.byteLength) return false;
   let windowBytes = 0;

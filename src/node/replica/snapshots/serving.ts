@@ -1,7 +1,4 @@
-// Sends pieces of a snapshot on behalf of another leader, which the option `snapshotsFrom` relieves of that load. The
-// transfer remains the leader's: it announces its own snapshot, tracks what the receiver has, and requests one piece
-// after the other. A member that stores the same bytes sends the requested pieces, and the receiver checks them
-// against the leader's announcement.
+// Sends pieces of a snapshot on behalf of the leader, which the option `snapshotsFrom` relieves of that load. The transfer remains the leader's: the leader announces its own snapshot, tracks what the receiver has, and requests one piece after the other. A member that stores the same bytes sends the requested pieces, and the receiver checks them against the leader's announcement.
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';

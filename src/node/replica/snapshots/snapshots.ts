@@ -59,10 +59,10 @@ export function takeDueSnapshot(
   const { raft } = partition;
   const { lastApplied: index } = partition.applying;
   if (why === 'peer' && partition.snapshots.latest !== undefined) return undefined;
-  // It would get the name of the stored one.
+  // A second snapshot at this index would get the name of the stored one.
   if (partition.snapshots.latest?.index === index) return undefined;
   const term = termAt(raft.log, index);
-  // A snapshot from the leader has replaced the log in the meantime. It also serves those that wait for this one.
+  // A snapshot from the leader has replaced the log in the meantime, and also serves those who wait for a snapshot.
   if (term === undefined) return undefined;
   return takeSnapshot(replicas, partition, { index, term });
 }
@@ -74,7 +74,7 @@ export function takeSnapshot(
   position: { readonly index: LogIndex; readonly term: Term },
 ): Promise<void> | undefined {
   if (partition.snapshots.taking !== undefined || isNeededBySplit(replicas, partition)) {
-    // One snapshot at a time, and none that a loan forbids. The next one covers everything applied by then.
+    // A replica takes one snapshot at a time, and none while the target of a split needs its log. The next snapshot covers everything applied by then.
     partition.snapshots.isCheckpointDue = true;
     return undefined;
   }
@@ -111,7 +111,7 @@ export function takePostponedSnapshot(replicas: Replicas, partition: Partition):
  */
 function noteNotStored(replicas: Replicas, partition: Partition, failure: KommanderError): void {
   partition.snapshots.forPeerNotBeforeMs = retryAtMs(replicas);
-  // Those that it borrows from cannot take a snapshot before it has.
+  // The sources of a borrowed base can take no snapshot before the target has, so their backups fail too.
   for (
     let each: Partition | undefined = partition;
     each;
@@ -153,7 +153,7 @@ async function produceState(
   work.catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 
-/** Makes `close` wait for it. */
+/** Makes closing the node wait for `work`. */
 export function trackWork({ snapshots }: Replicas, work: Promise<void>): void {
   const forget = (): boolean => snapshots.work.delete(work);
   snapshots.work.add(work);
@@ -176,7 +176,7 @@ export async function store(
   place: Place,
   source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
 ): Promise<KommanderError | undefined> {
-  // A ledger alone is small, and entries wait for it: it does not queue behind large states.
+  // A snapshot with only a ledger is small, and entries wait for it, so it does not queue behind large states.
   if (source.stream !== undefined) await takeSlot(replicas);
   try {
     const data = await write(replicas, partition, place, source);
@@ -240,7 +240,7 @@ export function replaceBorrowedBase(
   enqueueBase(replicas, partition, { base });
 }
 
-/** Makes `base` the beginning of the stored log, unless that is further already. */
+/** Makes `base` the beginning of the stored log, unless the log already begins later. */
 export function storeBase(
   replicas: Replicas,
   partition: Partition,
@@ -281,9 +281,7 @@ export function wantSnapshotFrom(replicas: Replicas, partition: Partition, index
     wantSnapshot(replicas, partition, 'checkpoint');
 }
 
-/**
- * Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held; the backup must release it.
- */
+/** Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held, and the backup must end the hold. */
 export function submitSnapshotWait(
   replicas: Replicas,
   partition: Partition,

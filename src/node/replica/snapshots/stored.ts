@@ -1,5 +1,4 @@
-// Which stored snapshots are kept: those that a base of the log refers to, that are being read, offered to peers or installed,
-// and what has arrived of one, so that its transfer can resume.
+// Decides which stored snapshots are kept: those that a base of the log refers to, and those that are being read, offered to peers or installed. A partly received snapshot is kept too, so that its transfer can resume.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -21,7 +20,7 @@ import type { Partition } from '../state/partition.ts';
 /** Snapshots that are checked at a time. */
 const checksMax = 32;
 
-/** Keeps a stored snapshot until it is released, even if the base moves on. */
+/** Keeps a stored snapshot until `endSnapshotHold`, even if the base moves on. */
 export function holdSnapshot({ snapshots }: Partition, name: string | undefined): void {
   if (name !== undefined) snapshots.holds.push(name);
 }
@@ -66,7 +65,7 @@ export async function openStored(
   }
 }
 
-/** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
+/** Called when a base is durable: snapshots that only earlier bases refer to can go, and so can the state of an emptied replica. */
 export function noteBaseStored(replicas: Replicas, partition: Partition): void {
   sweepSnapshots(replicas, partition);
   if (partition.storage.durableBase?.range?.isEmptied === true)
@@ -95,9 +94,7 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
   }
 }
 
-/**
- * Whether a stored or queued base refers to it, or it is being read, offered to peers or installed.
- */
+/** Whether a stored or queued base refers to the snapshot, or the snapshot is being read, offered to peers or installed. */
 export function isNeeded(partition: Partition, name: string): boolean {
   const { holds, latest: snapshot } = partition.snapshots;
   const { baseNames } = partition.storage;
@@ -128,7 +125,7 @@ export async function openSnapshots(replicas: Replicas): Promise<void> {
   const unneeded = (await snapshots.list()).filter(
     ({ name }) => !needed.has(name) && !canResume(replicas, name),
   );
-  // Restoring finds the same damage, but nothing may be removed from a damaged store.
+  // Restoring would find a damaged snapshot too. But nothing may be removed from a damaged store, so all bases are checked before a removal.
   const partitions = unneeded.length > 0 ? all : all.filter((each) => !isRestoredAtStart(each));
   for (let at = 0; at < partitions.length; at += checksMax) {
     const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(replicas, each));

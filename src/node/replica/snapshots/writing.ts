@@ -15,10 +15,9 @@ import { discarded } from './stored.ts';
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
 const writesMax = 4;
 
-/** Time for which a snapshot in the background keeps the event loop. A write needs about ten turns. */
+/** Time for which a snapshot in the background may keep the event loop. It is short, because a client's write needs about ten turns. */
 const turnMsMax = 2;
 
-/** What a snapshot is made of. */
 export interface SnapshotSource {
   readonly ledger: Iterable<Uint8Array> | undefined;
   readonly stream: StateStream | undefined;
@@ -32,7 +31,7 @@ export interface WrittenSnapshot {
 interface Writing {
   readonly name: string;
   readonly isOver: () => boolean;
-  /** Entries are applied meanwhile. Otherwise they wait, and the snapshot should end as soon as it can. */
+  /** Whether entries are applied while the snapshot is written. Otherwise they wait, and the snapshot should end as soon as it can. */
   readonly isInBackground?: boolean;
 }
 

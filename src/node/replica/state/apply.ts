@@ -16,7 +16,7 @@ export type ApplyUnit =
 /** Work on the state at one index (`pauses.ts`). */
 export interface Pause {
   readonly index: LogIndex;
-  /** No entry is applied until it resolves. A rejection stops the replica. */
+  /** No entry is applied until the promise resolves. A rejection stops the replica. */
   run(): Promise<void>;
   /** Called instead if the replica has passed the index. */
   miss(): void;
@@ -52,15 +52,9 @@ export interface Applying {
   pauses: readonly Pause[] | undefined;
   /** Changed only in `apply/stages.ts`. */
   stage: ApplierStage;
-  /**
-   * The last applied entry; its caller has been answered. The core gets this index at the end of a batch.
-   */
+  /** The last applied entry; its caller has been answered. The core gets this index at the end of a batch. Invariant: lastApplied <= commitIndex */
   lastApplied: LogIndex;
-  /**
-   * The last entry applied to the state machine; after a start, the last one in its own store. Below `lastApplied` if
-   * entries of the library followed, above it if the machine's own store was ahead of the log. It is an original
-   * index (`formats/gaps.ts`).
-   */
+  /** The last entry applied to the state machine; after a start, the last one in the machine's own store. It is below `lastApplied` if entries of the library followed, and above if that store was ahead of the log. It is an original index (`gaps.ts`). */
   machineIndex: LogIndex;
   /** Entries up to this index were committed before the start, and are delivered as restored. */
   readonly restoreThroughIndex: LogIndex;

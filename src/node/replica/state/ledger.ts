@@ -15,7 +15,7 @@ import type {
 import type { PackedResult } from '../../shared/formats/results.ts';
 import type { Applying } from './apply.ts';
 
-/** Where an entry stands. After a split or merge, this may be the log of another partition. */
+/** The position of an entry. After a split or merge, it may be in the log of another partition. */
 export interface EntryPlace {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
@@ -23,10 +23,10 @@ export interface EntryPlace {
   readonly timestamp: Timestamp;
 }
 
-/** What became of a request: all that a repetition of it is answered with. */
+/** The outcome of a request, with which a repetition of the request is answered. */
 export interface Receipt {
   readonly place: EntryPlace;
-  /** The entry of this partition's log since which it is kept. */
+  /** The index in this partition's log since which the receipt is kept. */
   readonly sinceIndex: LogIndex;
   /** Undefined for a decision. */
   readonly id: WriteId | undefined;
@@ -34,7 +34,7 @@ export interface Receipt {
   readonly ticket: string | undefined;
   readonly decision: Decision | undefined;
   readonly isBatch: boolean;
-  /** One per command that took effect. Undefined if this replica does not have them; nothing else depends on that. */
+  /** One result per command that took effect. Undefined if this replica does not have the results; no decision depends on that. */
   readonly results: readonly PackedResult[] | undefined;
 }
 
@@ -51,7 +51,7 @@ export interface TicketSighting {
   readonly stepCount: number;
 }
 
-/** What applying an entry tells the node that has asked for it. */
+/** What applying an entry tells the node that has proposed it. */
 export interface Outcome {
   readonly receipt: Receipt | undefined;
   /** The receipt is that of an earlier entry. */
@@ -62,9 +62,9 @@ export interface Outcome {
 }
 
 export interface Ledger {
-  /** The last entry that it includes; 0 if there was none. After a start, it may be ahead of a machine with its own store. */
+  /** The last entry that the ledger includes; 0 if there was none. After a start, the ledger may be ahead of a machine with its own store. */
   index: LogIndex;
-  /** Not below the stamp of any forgotten write. A write without a receipt is certainly new only if its stamp is above. */
+  /** At least the stamp of every forgotten write. A write without a receipt is certainly new only if its stamp is higher. */
   forgottenStamp: number;
   /** The last run of placeholders, inclusive. */
   placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
@@ -75,7 +75,7 @@ export interface Ledger {
   readonly open: LazyMap<string, Ticket>;
 
   // The rest is not replicated.
-  /** Of the results in all receipts. */
+  /** The size of the results in all receipts. */
   resultBytes: number;
   /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
   readonly sessionCounts: LazyMap<string, number>;
@@ -84,13 +84,13 @@ export interface Ledger {
   fenceIndex: LogIndex;
   /** The sessions and tickets for which that leader has appended an entry that is not applied yet. */
   readonly claimed: LazySet<string>;
-  /** The sessions among them that had no receipt. */
+  /** The claimed sessions that had no receipt. */
   readonly arriving: LazySet<string>;
-  /** The bytes of the tickets that those entries open, by session. */
+  /** The bytes of the tickets that the claimed entries open, by session. */
   readonly opening: LazyMap<string, number>;
   /** When this replica had reached which index, on its monotonic clock; oldest first, at most 20. */
   readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
-  /** No receipt is kept since this entry or an earlier one. */
+  /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */
   expiredIndex: LogIndex;
   isExpiring: boolean;
 }
@@ -137,7 +137,7 @@ export const keyPrefix = 'k';
 /** The sessions of `kommander/client` begin with this. */
 export const clientPrefix: string = keyPrefix + clientKeyPrefix;
 
-/** Whose share a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the replica id of a node. */
+/** The share that a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the replica id of a node. */
 export function ownerOf(session: string): string {
   if (session.startsWith(clientPrefix)) return clientPrefix;
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
@@ -150,7 +150,7 @@ export function countSession({ sessionCounts }: Ledger, session: string, change:
   else sessionCounts.set(owner, count);
 }
 
-/** Of the whole node. */
+/** What a node keeps for the ledgers of all its partitions. */
 export interface LedgerWork {
   /** The partitions whose ledger has something that will expire. */
   readonly expiring: Set<PartitionId>;

@@ -8,16 +8,16 @@ export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, i
 
 export interface Ranging {
   applied: RangeState;
-  /** `applied` is known to hold from this index on. */
+  /** The index from which `applied` is known to hold. */
   sinceIndex: LogIndex;
   /** The state machine is giving or taking a range, and must not be read. */
   isChanging: boolean;
-  /** The target of its merge is reading its state machine. Never rejects. */
+  /** Settles when the target of a merge has read this replica's state machine. Never rejects. */
   copying: Promise<unknown> | undefined;
   /** As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`. */
   fenceTerm: Term;
   fenceIndex: LogIndex;
-  /** The last append that this replica could not take yet; where its log ended, and since when. */
+  /** The last append that this replica could not take yet, with the end of its log at that time and the tick since which it has waited there. */
   held:
     | {
         readonly from: NodeId;
@@ -26,7 +26,7 @@ export interface Ranging {
         readonly sinceTick: number;
       }
     | undefined;
-  /** Earliest tick at which it asks for a snapshot again. */
+  /** Earliest tick at which the replica asks its leader for a snapshot again. */
   askAtTick: number;
 }
 
@@ -55,9 +55,9 @@ export interface NodeRanges<Partition> {
   readonly eager: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
   readonly retired: Set<Partition>;
-  /** The replicas with a borrowed base, each with the source of its split (`ranges/splitting.ts`). */
+  /** For each replica with a borrowed base, the source of its split (`ranges/in-memory.ts`). */
   readonly splitSources: Map<Partition, Partition>;
-  /** When the snapshots of steps in memory are due. */
+  /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
   /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. @owner wiring */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;

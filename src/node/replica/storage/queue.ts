@@ -12,10 +12,7 @@ import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/storage/writer.ts';
 import { markDirty } from '../turns.ts';
 
-/**
- * Limit of a partition's queue, in multiples of what a leader may have in flight. This leaves room for a few changes
- * of leader.
- */
+/** Limit of a partition's queue, in multiples of what a leader may have in flight. This leaves room for a few changes of leader. */
 const queuedWindowsMax = 16;
 
 export function isWriterBusy(replicas: Replicas): boolean {

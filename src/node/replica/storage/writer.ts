@@ -174,7 +174,7 @@ async function write(
     throw error;
   }
   noteMarkStored(replicas.time, meta);
-  // Metadata alone does not count: peers would store each other's times for ever.
+  // A write of metadata alone does not count. Otherwise peers would store each other's times, and tell each other so, for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;
 }

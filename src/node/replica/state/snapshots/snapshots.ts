@@ -140,7 +140,7 @@ export interface Mark {
 /** A follower that is working off the log. */
 export interface CatchUp {
   readonly heardAtTick: number;
-  /** The log that had gathered by the end of its snapshot transfer; 0 without one. */
+  /** The bytes of log that had gathered by the end of the follower's snapshot transfer; 0 without a transfer. */
   readonly backlogBytes: number;
 }
 
@@ -149,9 +149,7 @@ export interface Retention {
   readonly holds: LazySet<Hold>;
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
-  /**
-   * Ascending. Covers at least the last `trailingBytes` of applied entries, or everything since the start.
-   */
+  /** Ascending. The marks cover at least the last `trailingBytes` of applied entries, or everything since the start. */
   readonly marks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
   readonly checkpointMarks: Mark[];

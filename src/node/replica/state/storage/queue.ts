@@ -10,7 +10,7 @@ export interface PartitionStorage {
   lazyHardState: HardState | undefined;
   /** Requests that are not durable yet. */
   requests: number;
-  /** Payload bytes of their entries. */
+  /** Payload bytes of the entries in those requests. */
   requestBytes: number;
   /** Index of the last base that was passed to the store. */
   baseIndex: LogIndex;

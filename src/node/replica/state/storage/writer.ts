@@ -53,7 +53,7 @@ export interface StorageWriter {
   idleWaits: (() => void)[];
   /** Metadata of the node for the next write. */
   meta: Map<string, Uint8Array>;
-  /** Metadata that is not worth a sync: it goes with the next write, or when the disk is idle. `meta` is newer. */
+  /** Metadata that is not worth a sync: it goes with the next write, or when the disk is idle. Where both have a key, `meta` has the newer value. */
   readonly lazyMeta: Map<string, Uint8Array>;
   /** When the last synced write for a partition began; 0 before the first one. */
   syncedAt: Timestamp;
