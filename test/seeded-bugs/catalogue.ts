@@ -200,6 +200,22 @@ export const seededBugs: readonly SeededBug[] = [
     places: [{ function: 'promiseOf', change: { returns: 'undefined' } }],
   },
 
+  // The parts of a node
+  {
+    id: 'stored-bytes-stay-counted',
+    says: 'The bytes of a durable request stay counted, until the queue of its partition passes for full.',
+    profile: 'quick',
+    seed: 1,
+    places: [{ function: 'dequeue', beside: 'enqueueAppend', change: { without: 'requestBytes' } }],
+  },
+  {
+    id: 'applier-not-resumed',
+    says: 'After an asynchronous unit, the applier waits for the next committed entry.',
+    profile: 'snapshots',
+    seed: 1,
+    places: [{ function: 'resumeAfter', change: { without: 'add' } }],
+  },
+
   // Snapshots
   {
     id: 'snapshot-not-synced',

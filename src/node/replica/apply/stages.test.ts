@@ -1,0 +1,42 @@
+// Holds of the applier: one at a time, and what follows when their work ends or fails.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { layersOf } from '../../../../test/support/layers.ts';
+import { partitionOf } from '../replicas.ts';
+import { isApplierBusy, isRestoring } from '../state/apply.ts';
+import { runApplier } from './applier.ts';
+import { enterStage, holdApplying, resumeAfter } from './stages.ts';
+import { enqueueUnit } from './units.ts';
+
+test('a held applier begins no unit and takes no second hold, and then goes on by itself', async () => {
+  const { replicas } = (await layersOf()).host;
+  const partition = partitionOf(replicas, 1);
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const held = holdApplying(replicas, partition, 'openingStore', () => promise);
+  enqueueUnit(replicas, partition, { kind: 'emptyMachine' });
+  replicas.turns.toApply.take();
+  runApplier(replicas, partition);
+  assert.equal(partition.applying.units.length, 1);
+  assert.throws(
+    () => holdApplying(replicas, partition, 'awaitingSplit', () => promise),
+    /one thing at a time/,
+  );
+  resolve();
+  await held;
+  assert.deepEqual(
+    [partition.applying.stage, replicas.turns.toApply.has(partition)],
+    ['ready', true],
+  );
+});
+
+test('a failed restore stops the replica, whose state stays unreadable and does not delay closing', async () => {
+  const { replicas } = (await layersOf()).host;
+  const partition = partitionOf(replicas, 1);
+  const { applying } = partition;
+  enterStage(applying, 'applying');
+  enterStage(applying, 'restoring');
+  await resumeAfter(replicas, partition, Promise.reject(new Error('no')));
+  assert.equal(partition.stopped?.code, 'REPLICA_STOPPED');
+  assert.deepEqual([isRestoring(applying), isApplierBusy(applying)], [true, false]);
+});
