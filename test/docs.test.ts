@@ -178,7 +178,7 @@ test('the page of the wire format has every message, item field and header of th
 });
 
 test('the page of the log format shows a run that is one, and every kind of key', () => {
-  const page = read('docs/internals/log-format.md');
+  const page = read('docs/internals/stored-formats.md');
   const [shown] = fencesOf(page).filter(({ mark }) => mark === 'run');
   assert.ok(shown, 'the page shows the bytes of a run');
   const hex = shown.text.replace(/ {2,}.*$/gm, '').replace(/\s/g, '');

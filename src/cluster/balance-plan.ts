@@ -1,7 +1,7 @@
 // Plans the moves of the balancer; pure functions. Moves that a rule requires come first. Every
 // other move lowers one of four sums of squares over the nodes, and raises no earlier one of them:
 // load of replicas, number of replicas, load of leaders, number of leaders. So plans come to an end
-// and never return to a layout (docs/internals/balancer.md).
+// and never return to a layout (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import {

@@ -1,6 +1,6 @@
 // Chooses the nodes that should hold one partition: as many as its factor says, with its labels, in
 // different zones. New partitions, changes of the members and the balancer all use these pure
-// functions, so their choices agree (docs/internals/balancer.md).
+// functions, so their choices agree (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';

@@ -1,4 +1,4 @@
-// Turns the stream of a backup (docs/internals/backup-format.md) into a tar file of the directory that `kommander backup` writes.
+// Turns the stream of a backup (docs/internals/stored-formats.md#backups) into a tar file of the directory that `kommander backup` writes.
 // A stream without its manifest gives no file. The checksums are left to `kommander restore`.
 
 /** A browser holds the whole file before it saves it. */

@@ -288,7 +288,7 @@ function becomeCandidate(state: RaftState): void {
   setRole(state, Role.candidate);
 }
 
-/** Leads the term of a seeded log without an election (docs/internals/divergence.md). */
+/** Leads the term of a seeded log without an election (docs/internals/raft.md#differences-from-the-paper). */
 export function leadSeededTerm(state: RaftState): void {
   if (!isPromotable(state)) return;
   assert(state.currentTerm === lastTerm(state.log), 'only the term of the seed is inherited');

@@ -1,5 +1,5 @@
 // What the application's thread and the node's thread ask of each other. Both run the same release, so nothing here has a
-// version. See docs/internals/worker-thread.md.
+// version. See docs/internals/state-machines.md#the-worker-thread.
 
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';

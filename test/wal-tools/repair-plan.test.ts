@@ -1,5 +1,5 @@
 // What a repair may do and what it must refuse, decided from a survey alone. The rules and their proof are in
-// docs/internals/repair.md.
+// docs/internals/storage.md#repair.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

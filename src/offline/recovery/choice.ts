@@ -1,5 +1,5 @@
 // Chooses the partitions of the new cluster; pure. Every hash goes to the best stage that has it, so it gets exactly one
-// owner, however far the survivors had come with splits and merges (docs/internals/recovery.md).
+// owner, however far the survivors had come with splits and merges (docs/internals/storage.md#recovery).
 
 import { must } from '../../base/assert.ts';
 import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';

@@ -1,4 +1,4 @@
-// Makes a new cluster of what the survivors of an old one have (docs/internals/recovery.md). directories.ts does the work
+// Makes a new cluster of what the survivors of an old one have (docs/internals/storage.md#recovery). directories.ts does the work
 // with files.
 
 import { must } from '../../base/assert.ts';

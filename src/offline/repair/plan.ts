@@ -1,4 +1,4 @@
-// Decides what a repair of a damaged store may do, before anything is fetched or written. docs/internals/repair.md has
+// Decides what a repair of a damaged store may do, before anything is fetched or written. docs/internals/storage.md#repair has
 // the proof. Committed entries are the same on every replica, so those up to the replica's own commit index are
 // replaced one by one. If anything after it is damaged, everything after it is replaced with what the cluster has
 // committed, and only if the new log is at least as up to date as the old one (§5.4.1), because the replica may have

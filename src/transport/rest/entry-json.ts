@@ -1,5 +1,5 @@
 // Entries and their payloads as readable JSON. A payload in the node's usual form (type, timestamp, data;
-// docs/internals/log-format.md) is shown in parts, any other one as a whole; both are restored byte for byte. Received
+// docs/internals/stored-formats.md#payloads) is shown in parts, any other one as a whole; both are restored byte for byte. Received
 // entries are laid out as the runs that log stores keep, one per term, without a further copy.
 
 import { isUtf8 } from 'node:buffer';

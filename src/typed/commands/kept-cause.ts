@@ -1,7 +1,7 @@
 // Keeps the plain data of what `apply` has thrown as JSON of a bounded size, and rebuilds a value
 // from that JSON for a repeated write. Equal errors give equal JSON on every replica: stacks are
 // left out, and so are all getters but those for name, message and code.
-// docs/internals/typed-format.md describes the format.
+// docs/internals/stored-formats.md#typed-machines describes the format.
 
 import { types } from 'node:util';
 import { MalformedBytesError } from '../../base/bytes.ts';

@@ -1,7 +1,7 @@
 // Writes a value as a table, in pieces of bounded size and work, even within one row or cell. Rows
 // are numbered breadth first, so equal values give equal bytes. The writer also records the graph
 // of the rows, which gives the digest, and the path of a part that is not data.
-// docs/internals/typed-format.md describes the format.
+// docs/internals/stored-formats.md#typed-machines describes the format.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';

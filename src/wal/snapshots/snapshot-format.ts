@@ -1,4 +1,4 @@
-// The format of a snapshot's file (docs/internals/log-format.md): a head, blocks of equal size with a checksum each,
+// The format of a snapshot's file (docs/internals/stored-formats.md#snapshots): a head, blocks of equal size with a checksum each,
 // and a foot that marks it as complete. Blocks are read and checked one by one, so a part can be read without the rest.
 
 import { crc32 } from 'node:zlib';

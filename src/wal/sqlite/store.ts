@@ -26,7 +26,7 @@ export const schemaVersion = 1;
  */
 export const journalBytesMax = 16_777_216;
 
-/** The tables. `docs/internals/log-format.md` explains them. */
+/** The tables. `docs/internals/stored-formats.md` explains them. */
 const schema = `
   CREATE TABLE batch (id INTEGER PRIMARY KEY CHECK (id = 1), mark BLOB NOT NULL) STRICT;
   CREATE TABLE facts (name TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;

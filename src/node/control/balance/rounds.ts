@@ -1,5 +1,5 @@
 // The rounds of the balancer: the leader of partition 0 surveys the cluster, plans a few moves, and makes them one after
-// the other (docs/internals/balancer.md). Times are in election timeouts.
+// the other (docs/internals/cluster.md#the-balancer). Times are in election timeouts.
 
 import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';

@@ -1,5 +1,5 @@
 // Takes splits and merges through their phases, on the leader of partition 0. The map says what is left to do, and every step
-// may be repeated, so the next leader continues after any crash (docs/internals/partitions.md).
+// may be repeated, so the next leader continues after any crash (docs/internals/splits-and-merges.md).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';

@@ -1,4 +1,4 @@
-// The file format of crash reports (docs/internals/crash-reports.md): one JSON object per line. The first line
+// The file format of crash reports (docs/internals/stored-formats.md#crash-reports): one JSON object per line. The first line
 // identifies the replica, and the second has the core's state before the recorded inputs. Then follow one line per
 // input, the state after them, and a checksum, which reveals truncated or changed files.
 

@@ -240,7 +240,7 @@ test('the format of the file does not change: version 1', () => {
 
 test('the page about crash reports lists every field of the first line', () => {
   const page = readFileSync(
-    new URL('../../../../docs/internals/crash-reports.md', import.meta.url),
+    new URL('../../../../docs/internals/stored-formats.md', import.meta.url),
     'utf8',
   );
   const heading = JSON.parse(encodeCrashReport(sample).split('\n')[0] ?? '') as object;

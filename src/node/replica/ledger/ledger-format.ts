@@ -1,4 +1,4 @@
-// A ledger as bytes: the part `ledger` of a snapshot (docs/internals/ledger.md, "Formats").
+// A ledger as bytes: the part `ledger` of a snapshot (docs/internals/stored-formats.md#the-ledger).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import {

@@ -1,4 +1,4 @@
-// A replica may take a range from the memory of another replica, and serve the range before it has stored that state. Until then its base is borrowed: a restart makes the state again from the log of the source (docs/internals/partitions.md, "In memory").
+// A replica may take a range from the memory of another replica, and serve the range before it has stored that state. Until then its base is borrowed: a restart makes the state again from the log of the source (docs/internals/splits-and-merges.md#in-memory).
 
 import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';

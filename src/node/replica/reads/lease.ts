@@ -1,4 +1,4 @@
-// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and the leader's commit index is a read index. Only lease reads ask for promises. docs/internals/reads.md has the argument.
+// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and the leader's commit index is a read index. Only lease reads ask for promises. docs/internals/raft.md#leases-and-bounded-reads has the argument.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { votersOf } from '../../../raft/membership.ts';

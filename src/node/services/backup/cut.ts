@@ -1,5 +1,5 @@
 // Finds copies of all partitions that fit one version of the map, so that every key is in exactly one of them. A split or merge
-// costs only the copies of its own partitions (docs/internals/backup-format.md, "One cut").
+// costs only the copies of its own partitions (docs/internals/storage.md#taking-a-backup).
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';

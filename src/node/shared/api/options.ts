@@ -40,7 +40,7 @@ export interface NodeOptions {
   readonly joinAs?: MemberRole;
   /**
    * Instead of `members`: if `join` and `discovery` lead to no cluster, this many empty nodes [form
-   * one](docs/internals/roster.md#forming-without-a-list), and further nodes join. The same on all
+   * one](docs/internals/cluster.md#forming-without-a-list), and further nodes join. The same on all
    * of them; 0 means never. Range: 0 to 1,024. Default: 0.
    */
   readonly bootstrapExpect?: number;
@@ -165,7 +165,7 @@ export interface NodeOptions {
   readonly sessionMs?: number;
   /**
    * Idempotency keys in a partition above which its leader refuses new ones. `retry: true` has
-   * [room of its own](docs/internals/ledger.md#room). Range: 1 to 1,000,000. Default: 100,000.
+   * [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000. Default: 100,000.
    */
   readonly sessionsMax?: number;
   /**

@@ -1,5 +1,5 @@
 // The format of a backup: a manifest (JSON) that lists one file per partition, and the stream that carries both from
-// a running node to the receiver. This file accesses neither disks nor nodes (docs/internals/backup-format.md).
+// a running node to the receiver. This file accesses neither disks nor nodes (docs/internals/stored-formats.md#backups).
 
 import { createHash } from 'node:crypto';
 import {

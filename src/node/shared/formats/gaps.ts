@@ -1,7 +1,7 @@
 // A gap is a range of log indexes that a restored or recovered cluster skips, so that no index ever
 // means two entries. Raft and the stores need consecutive indexes, so the entries from before a gap
 // are stored directly below the first new entry. The application still sees them under their
-// original indexes (docs/internals/backup-format.md, "The gap").
+// original indexes (docs/internals/storage.md#the-gap).
 
 import { createHash } from 'node:crypto';
 import { type Codec, list, record, whole } from '../../../base/codec.ts';

@@ -1,5 +1,5 @@
 // The description of a snapshot, without its bytes. It is the `data` of a log's base and of an `installSnapshot`
-// message (docs/internals/log-format.md, "Snapshots").
+// message (docs/internals/stored-formats.md#snapshots).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { flag, optional, record, whole } from '../../../base/codec.ts';

@@ -1,5 +1,5 @@
 // An upper bound on how long ago something happened. Leases and bounded reads rely on this bound,
-// and never on another node's time of day (docs/internals/reads.md).
+// and never on another node's time of day (docs/internals/raft.md#leases-and-bounded-reads).
 
 import type { Clock } from '../../../ports/clock.ts';
 

@@ -1,6 +1,6 @@
 // Memory for the keys of all partitions, outside V8's heap. Blocks of one capacity lie side by side without gaps: the last one
 // moves into the place of one that is freed. They lie in resizable buffers, which give memory back to the operating system as
-// they shrink. Ordinary buffers would wait for a collection, and then stay with `malloc` (docs/internals/key-store.md).
+// they shrink. Ordinary buffers would wait for a collection, and then stay with `malloc` (docs/internals/state-machines.md#the-servers-keys).
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { must } from '../../../base/assert.ts';

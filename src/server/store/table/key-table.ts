@@ -1,5 +1,5 @@
 // The keys and values of a key-value machine, in sorted pages outside V8's heap: found by key, listed in order, and counted. It
-// decides when pages are split, joined and freed. docs/internals/key-store.md has the design.
+// decides when pages are split, joined and freed. docs/internals/state-machines.md#the-servers-keys has the design.
 
 import { assert } from '../../../base/assert.ts';
 import type { StoredValue } from '../stored-value.ts';

@@ -1,4 +1,4 @@
-// The rules for sleeping partitions (docs/internals/quiet.md). A replica that sleeps wrongly breaks
+// The rules for sleeping partitions (docs/internals/raft.md#sleeping-partitions). A replica that sleeps wrongly breaks
 // no safety rule, and the next write or restart hides the mistake, so these checks look for it
 // directly.
 

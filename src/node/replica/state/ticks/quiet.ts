@@ -1,4 +1,4 @@
-// What a node keeps so that idle partitions need no ticks and no heartbeats (docs/internals/quiet.md).
+// What a node keeps so that idle partitions need no ticks and no heartbeats (docs/internals/raft.md#sleeping-partitions).
 
 import type { Timestamp } from '../../../../ports/clock.ts';
 import type { NodeId } from '../../../../ports/transport.ts';

@@ -589,7 +589,7 @@ export type Snapshot = Message<"kommander.v1.Snapshot"> & {
   confState?: ConfState | undefined;
 
   /**
-   * The snapshot's descriptor (docs/internals/log-format.md, "Snapshots"); its bytes follow in pieces.
+   * The snapshot's descriptor (docs/internals/stored-formats.md#snapshots); its bytes follow in pieces.
    *
    * @generated from field: bytes data = 4;
    */
@@ -1115,7 +1115,7 @@ export const GenesisSchema: GenMessage<Genesis> = /*@__PURE__*/
   messageDesc(file_kommander_v1_raft, 24);
 
 /**
- * A request that concerns the receiver as a node (docs/internals/wire-format.md, "Calls").
+ * A request that concerns the receiver as a node (docs/internals/wire-format.md#calls).
  *
  * @generated from message kommander.v1.Call
  */
@@ -1178,7 +1178,7 @@ export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
   messageDesc(file_kommander_v1_raft, 26);
 
 /**
- * The heartbeat of a node, which stands for those of its sleeping partitions (docs/internals/wire-format.md, "Pulses").
+ * The heartbeat of a node, which stands for those of its sleeping partitions (docs/internals/wire-format.md#pulses).
  *
  * @generated from message kommander.v1.Pulse
  */
