@@ -4,7 +4,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { ownReplicaId } from '../../peers/members.ts';
 import { noteReadmitted } from '../../peers/table.ts';
-import { endTransfers } from '../../replica/loop/lost-peers.ts';
+import { endTransfers } from '../../replica/snapshots/receiving.ts';
 import { replaceReplicaId } from '../../replica/state/partition.ts';
 import { storeMeta } from '../../replica/storage/queue.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';

@@ -200,29 +200,24 @@ export async function restoreApplied(
   partition: Partition,
   snapshot: Snapshot,
 ): Promise<void> {
-  settleSkipped(partition, snapshot.index);
+  const { applying, ranging } = partition;
+  const { index, confState, data } = snapshot;
+  settleSkipped(partition, index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.taking;
-  if (partition.ranging.copying !== undefined) await partition.ranging.copying;
-  const { stage } = partition.applying;
-  enterStage(partition.applying, 'restoring');
-  noteRange(
-    partition.ranging,
-    descriptorOf(snapshot.data)?.range ?? firstRangeState,
-    snapshot.index,
-  );
+  if (ranging.copying !== undefined) await ranging.copying;
+  const { stage } = applying;
+  enterStage(applying, 'restoring');
+  noteRange(ranging, descriptorOf(data)?.range ?? firstRangeState, index);
   await restoreState(replicas, partition, snapshot);
-  enterStage(partition.applying, stage);
-  endSnapshotHold(replicas, partition, storedName(snapshot.data));
+  enterStage(applying, stage);
+  endSnapshotHold(replicas, partition, storedName(data));
   // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.
-  settleSkipped(partition, snapshot.index);
-  noteApplied(replicas, partition, snapshot.index);
-  noteCheckpoint(replicas, partition, snapshot.index);
+  settleSkipped(partition, index);
+  noteApplied(replicas, partition, index);
+  noteCheckpoint(replicas, partition, index);
   noteVotersChanged(replicas);
-  replicas.events.emit('membershipChanged', {
-    partitionId: partition.id,
-    confState: snapshot.confState,
-  });
+  replicas.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 
 function finish(

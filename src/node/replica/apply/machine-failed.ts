@@ -7,11 +7,7 @@ export function machineFailed(
   { id: partitionId }: Partition,
   what: string,
   cause?: unknown,
-  place?: {
-    readonly index?: number;
-    readonly from?: number | undefined;
-    readonly to?: number | undefined;
-  },
+  place?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
 ): KommanderError {
   return new KommanderError(
     `the state machine of partition ${partitionId} ${what}, and the replica stopped; fix the state machine, then restart the node`,

@@ -103,10 +103,7 @@ async function proposeExpiry(
     });
   } catch (error) {
     const level = isKommanderError(error) ? 'debug' : 'error';
-    replicas.observe({
-      level,
-      name: 'expiry-failed',
-      fields: { partitionId: partition.id, error },
-    });
+    const fields = { partitionId: partition.id, error };
+    replicas.observe({ level, name: 'expiry-failed', fields });
   }
 }

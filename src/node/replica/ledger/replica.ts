@@ -62,13 +62,8 @@ export function applyToLedger(
   };
 }
 
-function placeOf({ id }: Partition, entry: Entry): EntryPlace {
-  return {
-    partitionId: id,
-    index: entry.index,
-    term: entry.term,
-    timestamp: payloadTimestamp(entry),
-  };
+function placeOf({ id: partitionId }: Partition, entry: Entry): EntryPlace {
+  return { partitionId, index: entry.index, term: entry.term, timestamp: payloadTimestamp(entry) };
 }
 
 /** The ledger as a part of a snapshot; undefined if the ledger is not in use. */

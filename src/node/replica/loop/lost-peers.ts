@@ -6,8 +6,7 @@ import { reportUnreachable } from '../../../raft/raft.ts';
 import { failCalls } from '../../peers/calls.ts';
 import { noteDisconnected } from '../../peers/contact.ts';
 import { failForwardsTo } from '../proposals/forwarded.ts';
-import { endSnapshotTransfers } from '../snapshots/pieces.ts';
-import { endSnapshotReceives } from '../snapshots/receiving.ts';
+import { endTransfers } from '../snapshots/receiving.ts';
 import type { Replicas } from '../state/context.ts';
 import { guard, markDirty } from '../turns.ts';
 
@@ -23,10 +22,4 @@ export function losePeer(replicas: Replicas, peer: NodeId): void {
     guard(replicas, partition, () => reportUnreachable(partition.raft, replicaId));
     markDirty(replicas, partition);
   }
-}
-
-/** Ends the transfers of snapshots to and from the peer. */
-export function endTransfers(replicas: Replicas, peer: NodeId): void {
-  endSnapshotTransfers(replicas, peer);
-  endSnapshotReceives(replicas, peer);
 }

@@ -111,11 +111,8 @@ function askForSnapshot(replicas: Replicas, { id, ranging }: Partition, leader: 
     request: id,
     limits: limitsOf(replicas, {}),
   }).catch((error: unknown) => {
-    replicas.observe({
-      level: 'debug',
-      name: 'snapshot-not-requested',
-      fields: { partitionId: id, error },
-    });
+    const fields = { partitionId: id, error };
+    replicas.observe({ level: 'debug', name: 'snapshot-not-requested', fields });
   });
 }
 

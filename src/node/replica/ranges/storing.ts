@@ -19,21 +19,18 @@ export function storeRanges(replicas: Replicas, isRound: boolean): void {
   ranges.storeAtTick = undefined;
   const merges = map.changes.filter(({ kind }) => kind === 'merge');
   const concerned = [
-    ...merges.flatMap(({ sourceId, targetId }) => [
-      partitions.get(sourceId),
-      partitions.get(targetId),
-    ]),
+    ...merges
+      .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
+      .map((id) => partitions.get(id)),
     ...[...ranges.retired].flatMap((source) => [
       partitions.get(source.id),
       dependentTarget(replicas, source),
     ]),
     ...ranges.splitSources.keys(),
   ];
-  for (const partition of concerned) {
-    if (
-      partition !== undefined &&
-      securedVersion(replicas, partition) < partition.ranging.applied.version
-    )
-      wantSnapshotFrom(replicas, partition, partition.ranging.sinceIndex);
+  for (const partition of concerned.filter((each) => each !== undefined)) {
+    const { applied, sinceIndex } = partition.ranging;
+    if (securedVersion(replicas, partition) < applied.version)
+      wantSnapshotFrom(replicas, partition, sinceIndex);
   }
 }

@@ -103,12 +103,8 @@ async function markDurable(
   const use = (base: LogBase): void => storeBase(replicas, partition, base);
   if (isInUse(partition.ledger))
     return storeLedger(replicas, partition, { index, term, confState, descriptor }, use);
-  use({
-    index,
-    term,
-    confState,
-    data: encodeDescriptor({ ...descriptor, stored: undefined, parts: [] }),
-  });
+  const data = encodeDescriptor({ ...descriptor, stored: undefined, parts: [] });
+  use({ index, term, confState, data });
 }
 
 /**

@@ -19,7 +19,14 @@ import type { Partition } from '../state/partition.ts';
 import type { Transfer } from '../state/snapshots/transfers.ts';
 import type { ReadPiece } from './piece-buffers.ts';
 import { giveBack, readPiece } from './piece-buffers.ts';
-import { discarded, endSnapshotHold, holdSnapshot, isStoreFailure, openStored } from './stored.ts';
+import {
+  discarded,
+  endSnapshotHold,
+  forgetLatest,
+  holdSnapshot,
+  isStoreFailure,
+  openStored,
+} from './stored.ts';
 
 /**
  * How much of the rate may be used in one burst. A long burst blocks the event loops and disks of both nodes, so
@@ -83,7 +90,7 @@ export function endTransfer(
 }
 
 /** Ends the transfers to `peer`, or all of them, after the connection was lost. The leader starts new ones after a reconnect. */
-export function endSnapshotTransfers(replicas: Replicas, peer?: NodeId): void {
+export function endOutgoingTransfers(replicas: Replicas, peer?: NodeId): void {
   for (const transfers of [replicas.snapshots.sends, replicas.snapshots.serves]) {
     for (const transfer of transfers.values())
       if (peer === undefined || transfer.peer === peer) endTransfer(replicas, transfers, transfer);
@@ -187,7 +194,7 @@ function noteUnreadable(replicas: Replicas, { partition, stored }: Transfer, err
   const fields = { partitionId: partition.id, snapshot: stored?.name, error };
   replicas.observe({ level: 'error', name: 'snapshot-not-read', fields });
   const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
-  if (isNewest) partition.snapshots.latest = undefined;
+  if (isNewest) forgetLatest(partition);
 }
 
 async function closeReader(replicas: Replicas, transfer: Transfer): Promise<void> {

@@ -6,11 +6,7 @@ import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
-import type {
-  SnapshotFacts,
-  SnapshotReader,
-  SnapshotWriter,
-} from '../../../ports/snapshot-store.ts';
+import type { SnapshotFacts, SnapshotWriter } from '../../../ports/snapshot-store.ts';
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
@@ -31,7 +27,7 @@ import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
-import { isSame, transmit } from './pieces.ts';
+import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';
 import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */
@@ -262,7 +258,8 @@ async function isAlreadyReceived(
   try {
     const reader = await snapshots.open(name, identity);
     try {
-      await readThrough(reader, identity.byteLength);
+      for (let at = 0; at < identity.byteLength; )
+        at += (await reader.read(at, pieceBytesMax)).byteLength;
     } finally {
       await reader.close();
     }
@@ -272,11 +269,6 @@ async function isAlreadyReceived(
     await snapshots.remove(name);
     return false;
   }
-}
-
-/** @throws SNAPSHOT_CORRUPT */
-async function readThrough(reader: SnapshotReader, byteLength: number): Promise<void> {
-  for (let at = 0; at < byteLength; ) at += (await reader.read(at, pieceBytesMax)).byteLength;
 }
 
 async function openFile(
@@ -336,13 +328,8 @@ function install(
   partition.snapshots.names.add(name);
   if (!isSame(identity, { index: identity.index, byteLength, checksum })) {
     sweepSnapshots(replicas, partition);
-    refuse(
-      replicas,
-      partition,
-      message,
-      `the snapshot's checksum is ${checksum}, expected ${identity.checksum}`,
-    );
-    return;
+    const reason = `the snapshot's checksum is ${checksum}, expected ${identity.checksum}`;
+    return refuse(replicas, partition, message, reason);
   }
   mergeTimestamp(replicas, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
@@ -390,8 +377,9 @@ export function tickSnapshotReceives(replicas: Replicas): void {
   }
 }
 
-/** Ends the transfers from `peer`, or all of them, after the connection was lost. */
-export function endSnapshotReceives(replicas: Replicas, peer?: NodeId): void {
+/** Ends the transfers of snapshots to and from `peer`, or all of them. */
+export function endTransfers(replicas: Replicas, peer?: NodeId): void {
+  endOutgoingTransfers(replicas, peer);
   for (const [{ from }, partition] of replicas.snapshots.receives) {
     if (peer === undefined || from === peer) endSnapshotReceive(partition);
   }

@@ -16,6 +16,7 @@ import type { Hold, Mark } from '../state/snapshots/snapshots.ts';
 import { enqueueBase, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
+import { forgetLatest } from './stored.ts';
 
 /** Holds that one partition can have at a time. */
 const holdsMax = 64;
@@ -54,10 +55,7 @@ function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIn
  * @throws MalformedBytesError
  */
 export function membersIndex(replicas: Replicas, entry: Entry): LogIndex {
-  return replicas.settings.logOnlyCompaction === 'slowest' ? storedByAllIndex(entry) : entry.index;
-}
-
-function storedByAllIndex(entry: Entry): LogIndex {
+  if (replicas.settings.logOnlyCompaction !== 'slowest') return entry.index;
   const { data } = decodePayload(entry);
   return data.byteLength === 0 ? 0 : new ByteReader(data).uint53();
 }
@@ -113,10 +111,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
     lowestCatchUp(partition)?.index ?? Number.POSITIVE_INFINITY,
   );
   const hold = lowestHold(partition);
-  const throughIndex = Math.min(
-    allowedIndex,
-    hold === undefined ? allowedIndex : hold.fromIndex - 1,
-  );
+  const throughIndex = Math.min(allowedIndex, (hold?.fromIndex ?? Number.POSITIVE_INFINITY) - 1);
   if (hold !== undefined && throughIndex < allowedIndex) {
     const { owner, fromIndex } = hold;
     const fields = { partitionId: partition.id, owner, fromIndex, allowedIndex };
@@ -128,9 +123,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   compactLog(raft, throughIndex);
   partition.pages.clear();
   // A peer that installed this snapshot would miss the entries compacted after it.
-  const isPassed =
-    partition.snapshots.latest !== undefined && partition.snapshots.latest.index < throughIndex;
-  if (isPassed) partition.snapshots.latest = undefined;
+  if ((partition.snapshots.latest?.index ?? 0) < throughIndex) forgetLatest(partition);
 }
 
 /**

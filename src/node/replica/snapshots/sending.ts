@@ -137,11 +137,8 @@ function assumeLost(send: SnapshotSend): void {
  */
 function announce(replicas: Replicas, send: SnapshotSend): void {
   const { partition, message } = send;
-  if (
-    transmit(replicas, send.peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message })
-  ) {
-    send.silentTicks = 0;
-  }
+  const item = { kind: 'raft', partitionId: partition.id, message } as const;
+  if (transmit(replicas, send.peer, Lane.bulk, item)) send.silentTicks = 0;
 }
 
 function noteProgress(replicas: Replicas, { partition, message }: SnapshotSend): void {

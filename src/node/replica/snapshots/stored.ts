@@ -206,7 +206,7 @@ export function isStoreFailure(error: unknown): error is KommanderError {
   return isKommanderError(error, 'DISK_FULL') || isKommanderError(error, 'WAL_FAILED');
 }
 
-/** Lets the next sweep remove the latest snapshot of a replica whose state is dropped. */
+/** Stops offering the latest snapshot to peers. A sweep removes it once nothing else needs it. */
 export function forgetLatest({ snapshots }: Partition): void {
   snapshots.latest = undefined;
 }

@@ -69,13 +69,10 @@ export async function writeState(
 }
 
 /** Waits for one of the `writesMax` slots. */
-export async function takeSlot(replicas: Replicas): Promise<void> {
-  if (replicas.snapshots.writes.count < writesMax) {
-    replicas.snapshots.writes.count += 1;
-    return;
-  }
+export async function takeSlot({ snapshots: { writes } }: Replicas): Promise<void> {
+  if (writes.count < writesMax) writes.count += 1;
   // `leaveSlot` passes its slot on to the first in the queue.
-  await new Promise<void>((resolve) => replicas.snapshots.writes.waiting.push(resolve));
+  else await new Promise<void>((resolve) => writes.waiting.push(resolve));
 }
 
 export function leaveSlot({ snapshots: { writes } }: Replicas): void {

@@ -59,7 +59,7 @@ export interface NodeRanges<Partition> {
   readonly splitSources: Map<Partition, Partition>;
   /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
-  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. @owner wiring */
+  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. @owner replica/loop */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 
