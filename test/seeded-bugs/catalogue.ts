@@ -473,7 +473,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'borrowed-base-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
-    seed: 226,
+    seed: 6,
     places: [{ function: 'isNeededBySplit', change: { returns: 'false' } }],
   },
   {
