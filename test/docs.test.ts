@@ -49,6 +49,16 @@ test('every relative link of the documentation leads to a file and a heading tha
   assert.deepEqual(dead, []);
 });
 
+test('every page and heading of the documentation that the code cites exists', () => {
+  const files = globSync('{src,scripts,benchmarks,proto}/**/*.{ts,proto}', { cwd: root });
+  const cited = files.flatMap((file) => read(file).match(/\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g) ?? []);
+  assert.ok(cited.length > 20, 'the citations are found');
+  assert.deepEqual(
+    [...new Set(cited)].filter((link) => !isAlive('README.md', link)),
+    [],
+  );
+});
+
 test('a reader who follows links from the README comes to every page', () => {
   const found = new Set(['README.md']);
   for (const page of found) {
