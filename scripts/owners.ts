@@ -64,11 +64,11 @@ function partOf(file: string): string {
   return `${layer}/${first === 'state' ? second : first}`;
 }
 
-/** State that lower layers read, and a higher one writes, names its owner with `@owner`, on the field or on its type. */
+/** An owner that the path does not tell is named with `@owner`: on the field, on its type, or at the head of its file. */
 function taggedOwner(field: Node): string | undefined {
-  for (let node = field; !is.isSourceFile(node); node = node.parent) {
-    const comment = node.getSourceFile().text.slice(node.pos, node.getStart());
-    const owner = /@owner ([\w/-]+)/.exec(comment)?.[1];
+  const { text } = field.getSourceFile();
+  for (let node: Node | undefined = field; node !== undefined; node = node.parent) {
+    const owner = /@owner ([\w/-]+)/.exec(text.slice(node.pos, node.getStart()))?.[1];
     if (owner !== undefined) return owner;
   }
   return undefined;

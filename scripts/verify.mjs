@@ -15,6 +15,7 @@ const steps = [
     [tool('oxlint', 'oxlint'), '--type-aware', '--deny-warnings', '--format=unix'],
   ],
   ['tidy', ['--test', '--test-reporter=dot', 'test/tidy.test.ts']],
+  ['owners of state', ['scripts/owners.ts']],
   ['nothing unused', [tool('knip', 'knip'), '--no-progress']],
   ['generated files', ['scripts/generated-files.ts', '--check']],
   ['lock file', ['scripts/complete-lock.mjs', '--check']],

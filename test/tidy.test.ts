@@ -171,6 +171,32 @@ test('only the server, its dashboard and the recipes import index.ts from inside
   expectNone(offenders);
 });
 
+test('within a node, a layer is imported only through its index.ts', () => {
+  const layerOf = (file: string): string | undefined => /^src\/node\/\w+\//.exec(file)?.[0];
+  const offenders = code
+    .filter((file) => folderOf(file) === 'node')
+    .flatMap((file) =>
+      importsOf(file).filter(({ target }) => {
+        const imported = resolveImport(file, target);
+        const layer = target.startsWith('.') ? layerOf(imported) : undefined;
+        if (layer === undefined) return false;
+        return (layer === layerOf(file.path)) === (imported === `${layer}index.ts`);
+      }),
+    );
+  expectNone(offenders.map(({ at, target }) => `${at} imports ${target}`));
+});
+
+test('comments are as wide as the code', () => {
+  // One word, such as a link or a command, may be longer.
+  const isWide = (line: string): boolean =>
+    line.length > 100 && isComment(line) && /\S \S/.test(line.replace(/^\W+|`.*?`/g, ''));
+  expectNone(
+    files.flatMap(({ path: file, lines }) =>
+      lines.flatMap((line, at) => (isWide(line) ? `${file}:${at + 1}` : [])),
+    ),
+  );
+});
+
 test('a relative import names a file that exists, with its ending', () => {
   const offenders = files.flatMap((file) =>
     importsOf(file)

@@ -8,50 +8,65 @@ import { seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
-import { rejectForgetful } from './control/gossip/receiving.ts';
-import { encodeStarts, nextStart, storedStarts } from './control/gossip/starts.ts';
-import type { FirstState } from './control/joining/first-state.ts';
-import { storedPartitions } from './control/joining/first-state.ts';
-import { followMap } from './control/map/committing.ts';
-import { newControl } from './control/state/context.ts';
-import { applySystemEntry, proposeGenesis } from './control/system-machine.ts';
-import { controlTopics } from './control/topics.ts';
+import type { FirstState } from './control/index.ts';
+import {
+  applySystemEntry,
+  controlTopics,
+  encodeStarts,
+  followMap,
+  newControl,
+  nextStart,
+  proposeGenesis,
+  rejectForgetful,
+  storedPartitions,
+  storedStarts,
+} from './control/index.ts';
 import { failNode, refuseNode } from './failing.ts';
 import type { Host } from './host.ts';
 import { machineFor } from './machines.ts';
-import { answerTopics, failUnsentCalls } from './peers/calls.ts';
-import type { Peers } from './peers/context.ts';
-import { newPeers } from './peers/context.ts';
-import { Outbox } from './peers/outbox.ts';
-import { releasesMetadata, storedReleases } from './peers/releases.ts';
+import type { Peers } from './peers/index.ts';
+import {
+  answerTopics,
+  failUnsentCalls,
+  newPeers,
+  Outbox,
+  releasesMetadata,
+  storedReleases,
+} from './peers/index.ts';
 import type { Presence } from './presence.ts';
-import { stopPartition } from './replica/failure.ts';
-import { handleDurable } from './replica/loop/durable.ts';
-import { openAdded, openStored } from './replica/loop/opening.ts';
-import { runTurn } from './replica/loop/ready-loop.ts';
-import { failUnsent } from './replica/proposals/forwarded.ts';
-import { noteRetired } from './replica/ranges/dropping.ts';
-import { baseDescriptor } from './replica/snapshots/stored.ts';
-import type { CoreTrace, Replicas } from './replica/state/context.ts';
-import { newReplicas } from './replica/state/context.ts';
-import { storedPromises } from './replica/state/reads.ts';
-import { partitionWrite, storeMeta } from './replica/storage/queue.ts';
-import { replicaTopics } from './replica/topics.ts';
-import { scheduleTurn } from './replica/turns.ts';
-import { noteUnwatched } from './services/diagnosis/history.ts';
-import { newServices } from './services/state/context.ts';
-import { serviceTopics } from './services/topics.ts';
-import type { NodeListeners } from './shared/api/node.ts';
-import type { Shared } from './shared/context.ts';
-import type { EventHub } from './shared/events.ts';
-import { eventHub } from './shared/events.ts';
-import { membersMetadata, replicaIdsOf, storedMap } from './shared/formats/genesis-record.ts';
-import { decodeNumber, encodeNumber, metaKeys } from './shared/formats/meta.ts';
-import { newLifecycle } from './shared/lifecycle.ts';
-import type { NodeSettings } from './shared/options.ts';
-import { newTelemetry } from './shared/telemetry/probes.ts';
-import { storedTime, writeMark } from './shared/time/marks.ts';
-import { newTimekeeping } from './shared/time/state.ts';
+import type { CoreTrace, Replicas } from './replica/index.ts';
+import {
+  baseDescriptor,
+  failUnsent,
+  handleDurable,
+  newReplicas,
+  noteRetired,
+  openAdded,
+  openStoredPartition,
+  partitionWrite,
+  replicaTopics,
+  runTurn,
+  scheduleTurn,
+  stopPartition,
+  storedPromises,
+  storeMeta,
+} from './replica/index.ts';
+import { newServices, noteUnwatched, serviceTopics } from './services/index.ts';
+import type { EventHub, NodeListeners, NodeSettings, Shared } from './shared/index.ts';
+import {
+  decodeNumber,
+  encodeNumber,
+  eventHub,
+  membersMetadata,
+  metaKeys,
+  newLifecycle,
+  newTelemetry,
+  newTimekeeping,
+  replicaIdsOf,
+  storedMap,
+  storedTime,
+  writeMark,
+} from './shared/index.ts';
 
 export async function buildHost(
   presence: Presence,
@@ -176,7 +191,7 @@ export async function buildHost(
   answerTopics(peers, replicas, replicaTopics);
   answerTopics(peers, control, controlTopics);
   answerTopics(peers, services, serviceTopics);
-  for (const { partition } of stored) openStored(replicas, partition);
+  for (const { partition } of stored) openStoredPartition(replicas, partition);
   noteRetired(host.replicas);
   return host;
 }

@@ -6,18 +6,22 @@ import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import type { Host } from './host.ts';
-import { isGettingReplicas } from './peers/members.ts';
-import { checkedRead } from './replica/calls/arguments.ts';
-import { queryThere } from './replica/calls/remote.ts';
-import { notOffered, queryHere, refused } from './replica/calls/requests.ts';
-import { defersToLeader } from './replica/lag/lagging.ts';
-import { noLeader } from './replica/leadership/errors.ts';
-import { routedVersion } from './replica/ranges/fence.ts';
-import { leaderNode, partitionOf } from './replica/replicas.ts';
-import type { Partition } from './replica/state/partition.ts';
-import type { KommanderNode } from './shared/api/node.ts';
-import { jsonOf } from './shared/formats/results.ts';
-import type { NodeSettings } from './shared/options.ts';
+import { isGettingReplicas } from './peers/index.ts';
+import type { Partition } from './replica/index.ts';
+import {
+  checkedRead,
+  defersToLeader,
+  leaderNode,
+  noLeader,
+  notOffered,
+  partitionOf,
+  queryHere,
+  queryThere,
+  refused,
+  routedVersion,
+} from './replica/index.ts';
+import type { KommanderNode, NodeSettings } from './shared/index.ts';
+import { jsonOf } from './shared/index.ts';
 
 /** @param node the public interface of `host` */
 export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {

@@ -4,16 +4,19 @@
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Host } from './host.ts';
-import { failCalls } from './peers/calls.ts';
-import { endPauses } from './peers/retry.ts';
-import { failCallers } from './replica/failure.ts';
-import { handLeadershipOver, until } from './replica/leadership/handing-over.ts';
-import { endSnapshots } from './replica/loop/closing.ts';
-import { isApplierBusy } from './replica/state/apply.ts';
-import type { Partition } from './replica/state/partition.ts';
-import { drainWriter, dropQueuedRequests } from './replica/storage/writer.ts';
-import { leaveProviders } from './services/metrics/open-telemetry.ts';
-import { enterState } from './shared/lifecycle.ts';
+import { endPauses, failCalls } from './peers/index.ts';
+import type { Partition } from './replica/index.ts';
+import {
+  drainWriter,
+  dropQueuedRequests,
+  endSnapshots,
+  failCallers,
+  handLeadershipOver,
+  isApplierBusy,
+  until,
+} from './replica/index.ts';
+import { leaveProviders } from './services/index.ts';
+import { enterState } from './shared/index.ts';
 
 /** The time limit of each step: accepted writes, state machines, the disk, closing the store. */
 const drainMsMax = 2_000;

@@ -2,9 +2,9 @@
 
 import type { KommanderError } from '../base/errors.ts';
 import type { Host } from './host.ts';
-import { failCalls } from './peers/calls.ts';
-import { failCallers } from './replica/failure.ts';
-import { enterState } from './shared/lifecycle.ts';
+import { failCalls } from './peers/index.ts';
+import { failCallers } from './replica/index.ts';
+import { enterState } from './shared/index.ts';
 
 /** Stops the node: its callers get an error, and it stops sending, so that others take over. */
 export function failNode(host: Host, error: KommanderError): void {

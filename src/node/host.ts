@@ -2,11 +2,11 @@
 
 import type { Timer } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
-import type { Control } from './control/state/context.ts';
-import type { Peers } from './peers/context.ts';
-import type { Replicas } from './replica/state/context.ts';
-import type { Services } from './services/state/context.ts';
-import type { Shared } from './shared/context.ts';
+import type { Control } from './control/index.ts';
+import type { Peers } from './peers/index.ts';
+import type { Replicas } from './replica/index.ts';
+import type { Services } from './services/index.ts';
+import type { Shared } from './shared/index.ts';
 
 export interface Host extends Shared {
   readonly peers: Peers;

@@ -10,7 +10,7 @@ import { takePart } from './control/gossip/admissions.ts';
 import { noteReachable, receiveFrame } from './inbox.ts';
 import { stopPartition } from './replica/failure.ts';
 import { partitionOf } from './replica/replicas.ts';
-import type { SnapshotReceive } from './replica/state/snapshots/snapshots.ts';
+import type { SnapshotReceive } from './replica/state/snapshots.ts';
 import { enterState } from './shared/lifecycle.ts';
 
 /** The announcement of a snapshot, and a piece of it. */

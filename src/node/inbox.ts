@@ -5,19 +5,16 @@ import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
 import { isClusterRecovered } from '../base/recovered.ts';
 import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
-import { lookUp } from './control/gossip/lookups.ts';
-import { handleGenesis } from './control/gossip/receiving.ts';
-import { sendGossip } from './control/gossip/sending.ts';
-import { followMap } from './control/map/committing.ts';
-import { noteFrameTime } from './control/time/frames.ts';
+import { followMap, handleGenesis, lookUp, noteFrameTime, sendGossip } from './control/index.ts';
 import type { Host } from './host.ts';
-import { handleCall } from './peers/answering.ts';
-import { handleCallResponse } from './peers/calls.ts';
-import { noteHeard, tryNoteConnected } from './peers/contact.ts';
-import { isConnected } from './peers/table.ts';
-import { receiveForPartition } from './replica/loop/inbox.ts';
-import { losePeer } from './replica/loop/lost-peers.ts';
-import { handlePulse } from './replica/ticks/pulses.ts';
+import {
+  handleCall,
+  handleCallResponse,
+  isConnected,
+  noteHeard,
+  tryNoteConnected,
+} from './peers/index.ts';
+import { handlePulse, losePeer, receiveForPartition } from './replica/index.ts';
 
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
   if (host.node.state === 'closed' || host.node.state === 'failed') return;

@@ -5,10 +5,10 @@ import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ApplyBug } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
-import { systemMachine } from './control/system-machine.ts';
+import { systemMachine } from './control/index.ts';
 import type { Host } from './host.ts';
-import { checkCopyFits } from './replica/memory/fitting.ts';
-import { noteBug } from './services/diagnosis/bugs.ts';
+import { checkCopyFits } from './replica/index.ts';
+import { noteBug } from './services/index.ts';
 
 export function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
   if (partitionId === 0) return systemMachine(host.control);

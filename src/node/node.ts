@@ -10,60 +10,83 @@ import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
 import type { Machine } from '../typed/machine.ts';
 import { closeHost } from './closing.ts';
-import { balanceMethods } from './control/balance/balancer.ts';
-import { hasLeft } from './control/gossip/roster.ts';
 import {
+  balanceMethods,
+  hasLeft,
+  partitionMethods,
   readmissionOf,
   readmissionPayload,
   readmissionResult,
-} from './control/members/readmission.ts';
-import { partitionMethods } from './control/partitions/changing.ts';
-import { setMembers } from './control/set-members.ts';
+  setMembers,
+} from './control/index.ts';
 import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
-import type { WriteArguments } from './replica/calls/arguments.ts';
-import { checkedKey, checkedRead, checkedWrite } from './replica/calls/arguments.ts';
-import { isServedHere, transferThere } from './replica/calls/remote.ts';
-import { checkServing, readHere, writeHere } from './replica/calls/requests.ts';
-import { submitLeaderWait, submitTransfer } from './replica/leadership/leadership.ts';
-import { membershipProposal } from './replica/membership/changes.ts';
-import { checkRoom } from './replica/memory/admission.ts';
-import { partitionMoved } from './replica/proposals/errors.ts';
-import { submitProposal } from './replica/proposals/proposals.ts';
-import { routedVersion } from './replica/ranges/fence.ts';
-import { isLeading, leaderNode, partitionOf } from './replica/replicas.ts';
-import { holdLog } from './replica/snapshots/retention.ts';
-import { deliveredIndex } from './replica/state/ledger.ts';
-import { hasReplica, type Partition } from './replica/state/partition.ts';
-import { checkpointProposal, LocalOrigin, Proposal } from './replica/state/proposals.ts';
-import { guard, markDirty } from './replica/turns.ts';
-import { backUp } from './services/backup/backup.ts';
-import { rebuild } from './services/comparison/rebuilding.ts';
-import { verify } from './services/comparison/verifying.ts';
-import { diagnosisMethods } from './services/diagnosis/methods.ts';
-import { feedOf } from './services/feed/feed.ts';
-import { metricsOf } from './services/metrics/collecting.ts';
-import { queryReplica } from './services/routing/replica-query.ts';
-import { query, routeOf } from './services/routing/route.ts';
-import { type Owner, typedPartition, typedRoute } from './services/routing/typed-handles.ts';
-import { writeOnce } from './services/sessions/sessions.ts';
-import { ticketMethods } from './services/sessions/tickets.ts';
-import { upgradeStatus } from './services/upgrade/status.ts';
+import type { Partition, WriteArguments } from './replica/index.ts';
+import {
+  checkedKey,
+  checkedRead,
+  checkedWrite,
+  checkpointProposal,
+  checkRoom,
+  checkServing,
+  deliveredIndex,
+  guard,
+  hasReplica,
+  holdLog,
+  isLeading,
+  isServedHere,
+  LocalOrigin,
+  leaderNode,
+  markDirty,
+  membershipProposal,
+  Proposal,
+  partitionMoved,
+  partitionOf,
+  readHere,
+  routedVersion,
+  submitLeaderWait,
+  submitProposal,
+  submitTransfer,
+  transferThere,
+  writeHere,
+} from './replica/index.ts';
+import type { Owner } from './services/index.ts';
+import {
+  backUp,
+  diagnosisMethods,
+  feedOf,
+  metricsOf,
+  query,
+  queryReplica,
+  rebuild,
+  routeOf,
+  ticketMethods,
+  typedPartition,
+  typedRoute,
+  upgradeStatus,
+  verify,
+  writeOnce,
+} from './services/index.ts';
 import type {
   CommitResult,
   KommanderNode,
+  NodeOptions,
   ReadmissionResult,
   ReplicateOptions,
   SetMembersOptions,
   SetMembersResult,
+  Wait,
   WaitOptions,
-} from './shared/api/node.ts';
-import type { NodeOptions } from './shared/api/options.ts';
-import { badArgument } from './shared/bad-argument.ts';
-import { checkedOptions, checkOpen, limitsOf } from './shared/call-options.ts';
-import { writeProbe } from './shared/telemetry/probes.ts';
-import { warnOfCheckpointOptions } from './shared/unknown-options.ts';
-import { type Wait, waited } from './shared/wait.ts';
+} from './shared/index.ts';
+import {
+  badArgument,
+  checkedOptions,
+  checkOpen,
+  limitsOf,
+  waited,
+  warnOfCheckpointOptions,
+  writeProbe,
+} from './shared/index.ts';
 import { statusOf } from './status.ts';
 
 /** The default timeout of `setMembers`. New replicas may need many gigabytes. */

@@ -7,23 +7,23 @@ import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
 import { buildHost, randomOf } from './building.ts';
 import { nodeCalls } from './calls.ts';
-import { checkJoinOption } from './control/gossip/lookups.ts';
-import { firstStateOf } from './control/joining/first-state.ts';
+import { checkJoinOption, firstStateOf } from './control/index.ts';
 import type { Host } from './host.ts';
 import { checkOwnStores } from './own-stores.ts';
-import { ownReplicaId } from './peers/members.ts';
+import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
-import { stopReplica } from './replica/loop/opening.ts';
-import { restoreAll } from './replica/loop/replaying.ts';
-import { measureMemory } from './replica/memory/measuring.ts';
-import type { CoreTrace } from './replica/state/context.ts';
-import { followProviders } from './services/metrics/open-telemetry.ts';
-import { guardedTransport, guardedWal } from './shared/adapters.ts';
-import type { KommanderNode } from './shared/api/node.ts';
-import type { NodeOptions } from './shared/api/options.ts';
-import { clusterIdOf } from './shared/formats/genesis-record.ts';
-import { enterState } from './shared/lifecycle.ts';
-import { checkFixedNodes, checkOptions, type NodeSettings } from './shared/options.ts';
+import type { CoreTrace } from './replica/index.ts';
+import { measureMemory, restoreAll, stopReplica } from './replica/index.ts';
+import { followProviders } from './services/index.ts';
+import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
+import {
+  checkFixedNodes,
+  checkOptions,
+  clusterIdOf,
+  enterState,
+  guardedTransport,
+  guardedWal,
+} from './shared/index.ts';
 import { startTimer } from './ticker.ts';
 
 export type { CoreTrace };

@@ -4,10 +4,9 @@
 
 import { KommanderError } from '../base/errors.ts';
 import type { Host } from './host.ts';
-import { ownReplicaId } from './peers/members.ts';
-import { partitionOf } from './replica/replicas.ts';
-import { storedIndex } from './shared/formats/gaps.ts';
-import { recoveredFrom } from './shared/formats/genesis-record.ts';
+import { ownReplicaId } from './peers/index.ts';
+import { partitionOf } from './replica/index.ts';
+import { recoveredFrom, storedIndex } from './shared/index.ts';
 
 /** @throws APPLY_FAILED */
 export function checkOwnStores(host: Host): void {

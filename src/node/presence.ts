@@ -18,21 +18,21 @@ import {
 import type { Wal } from '../ports/wal.ts';
 import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
+import type { Answer, DirectRequest, FirstState, Newcomer } from './control/index.ts';
 import {
-  type Answer,
-  type DirectRequest,
+  answerAsMember,
+  answerAsNewcomer,
+  connectMembers,
   decodeRequest,
   encodeAnswer,
-} from './control/gossip/direct-requests.ts';
-import { connectMembers, noteDiscovered } from './control/gossip/endpoints.ts';
-import { answerAsMember } from './control/joining/admitting.ts';
-import type { FirstState } from './control/joining/first-state.ts';
-import { findCluster } from './control/joining/joining.ts';
-import { answerAsNewcomer, type Newcomer, writeAcceptor } from './control/joining/newcomer.ts';
+  findCluster,
+  noteDiscovered,
+  writeAcceptor,
+} from './control/index.ts';
 import type { Host } from './host.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
-import { clusterIdOf, formedBy, recoveredFrom } from './shared/formats/genesis-record.ts';
-import type { FirstMembers, NodeSettings } from './shared/options.ts';
+import type { FirstMembers, NodeSettings } from './shared/index.ts';
+import { clusterIdOf, formedBy, recoveredFrom } from './shared/index.ts';
 
 /** A node as the network sees it. */
 export interface Presence {

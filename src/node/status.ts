@@ -3,19 +3,22 @@
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
-import { shownMember } from './control/gossip/roster.ts';
-import { partsOf } from './control/members/readmission.ts';
+import { partsOf, shownMember } from './control/index.ts';
 import type { Host } from './host.ts';
-import { isConnected, otherDirectoryOf } from './peers/table.ts';
-import { stateBytesOf } from './replica/memory/state-sizes.ts';
-import { leaderNode, partitionOf } from './replica/replicas.ts';
-import { holdsOf, logKeeper } from './replica/snapshots/retention.ts';
-import { isLagging } from './replica/state/lag.ts';
-import { hasReplica, type Partition } from './replica/state/partition.ts';
-import { isDiskFull } from './replica/storage/queue.ts';
-import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/api/node.ts';
-import { badArgument } from './shared/bad-argument.ts';
-import { clusterIdOf } from './shared/formats/genesis-record.ts';
+import { isConnected, otherDirectoryOf } from './peers/index.ts';
+import type { Partition } from './replica/index.ts';
+import {
+  hasReplica,
+  holdsOf,
+  isDiskFull,
+  isLagging,
+  leaderNode,
+  logKeeper,
+  partitionOf,
+  stateBytesOf,
+} from './replica/index.ts';
+import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
+import { badArgument, clusterIdOf } from './shared/index.ts';
 
 /** @throws INVALID_ARGUMENT */
 export function statusOf(host: Host, page?: StatusOptions): NodeStatus {

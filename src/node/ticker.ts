@@ -1,24 +1,21 @@
 // The node's only timer. It drives the ticks of all partitions and expires deadlines.
 
 import type { Timer } from '../ports/clock.ts';
-import { tickBalance } from './control/balance/balancer.ts';
-import { tickGossip } from './control/gossip/upkeep.ts';
-import { tickOwnEntry } from './control/joining/own-entry.ts';
-import { tickMap } from './control/partitions/upkeep.ts';
-import { tickTime } from './control/time/agreement.ts';
+import { tickBalance, tickGossip, tickMap, tickOwnEntry, tickTime } from './control/index.ts';
 import type { Host } from './host.ts';
-import { expireCalls } from './peers/calls.ts';
-import { tickLedgers } from './replica/ledger/expiry.ts';
-import { sweepPartitions } from './replica/loop/partition-ticks.ts';
-import { tickCores, tickUpkeep } from './replica/loop/tick.ts';
-import { checkVoters } from './replica/membership/two-voters.ts';
-import { tickMemory } from './replica/memory/measuring.ts';
-import { askForSizes } from './replica/snapshots/quota.ts';
-import { retryWrite } from './replica/storage/writer.ts';
-import { tickHistory } from './services/diagnosis/history.ts';
-import { followProviders } from './services/metrics/open-telemetry.ts';
-import { nowMs } from './shared/context.ts';
-import { noteDuration, renewSamplers } from './shared/telemetry/probes.ts';
+import { expireCalls } from './peers/index.ts';
+import {
+  askForSizes,
+  checkVoters,
+  retryWrite,
+  sweepPartitions,
+  tickCores,
+  tickLedgers,
+  tickMemory,
+  tickUpkeep,
+} from './replica/index.ts';
+import { followProviders, tickHistory } from './services/index.ts';
+import { noteDuration, nowMs, renewSamplers } from './shared/index.ts';
 
 /** If the timer is late by this many ticks, waiting input is processed before the tick. */
 const lateTicks = 2;

@@ -4,17 +4,15 @@
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
-import type { DurationName } from '../node/shared/api/metrics.ts';
 import type {
   CommitResult,
-  KommanderNode,
-  NodeEvents,
-  ProposalInput,
   ReadOptions,
   ReadResult,
   WaitOptions,
-} from '../node/shared/api/node.ts';
+} from '../node/shared/api/calls.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
+import type { DurationName } from '../node/shared/api/metrics.ts';
+import type { KommanderNode, NodeEvents } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { RoutedAnswer } from '../node/shared/api/routing.ts';
 import type { PackedResult } from '../node/shared/formats/results.ts';
@@ -23,7 +21,7 @@ import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/disco
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
 import type { Blueprint } from '../ports/portable.ts';
-import type { MemoryUse, StateMachine } from '../ports/state-machine.ts';
+import type { MemoryUse, ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';

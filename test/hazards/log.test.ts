@@ -5,7 +5,8 @@ import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import type { CommitResult, PartitionStatus } from '../../src/node/shared/api/node.ts';
+import type { CommitResult } from '../../src/node/shared/api/calls.ts';
+import type { PartitionStatus } from '../../src/node/shared/api/node.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 function statusOf(cluster: NodeCluster, nodeId: string): PartitionStatus {

@@ -3,7 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { CommitResult, NodeEvents } from '../../src/node/shared/api/node.ts';
+import type { CommitResult } from '../../src/node/shared/api/calls.ts';
+import type { NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { ProposalInput } from '../../src/node/shared/api/node.ts';
+import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
 const empty = new Uint8Array(0);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { promiseMsMax } from '../../src/node/replica/reads/promises.ts';
-import type { ReadOptions } from '../../src/node/shared/api/node.ts';
+import type { ReadOptions } from '../../src/node/shared/api/calls.ts';
 import type { FrameItem, Transport } from '../../src/ports/transport.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
 import { withoutLevel } from '../support/earlier-version.ts';

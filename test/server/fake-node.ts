@@ -4,15 +4,10 @@
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
 import { evenRanges } from '../../src/cluster/hash-ranges.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
-import type {
-  CommitResult,
-  KommanderNode,
-  NodeStatus,
-  PartitionStatus,
-  ProposalInput,
-  ReadResult,
-} from '../../src/node/shared/api/node.ts';
+import type { CommitResult, ReadResult } from '../../src/node/shared/api/calls.ts';
+import type { KommanderNode, NodeStatus, PartitionStatus } from '../../src/node/shared/api/node.ts';
 import type { Route } from '../../src/node/shared/api/routing.ts';
+import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../../src/raft/types.ts';
 import type { KeyValueService } from '../../src/server/http/service.ts';

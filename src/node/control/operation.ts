@@ -3,19 +3,17 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
-import { takesCalls } from '../peers/calls.ts';
-import { pauseFor } from '../peers/retry.ts';
-import { isConnected, otherMembers } from '../peers/table.ts';
-import { submitProposal } from '../replica/proposals/proposals.ts';
-import { isLeading, partitionOf } from '../replica/replicas.ts';
-import type { Partition } from '../replica/state/partition.ts';
-import { LocalOrigin, systemProposal } from '../replica/state/proposals.ts';
-import type { CommitResult } from '../shared/api/calls.ts';
-import { badArgument } from '../shared/bad-argument.ts';
-import { limitsOf } from '../shared/call-options.ts';
-import { nowMs } from '../shared/context.ts';
-import { formingReason } from '../shared/forming-reason.ts';
-import { type WaitLimits, waited } from '../shared/wait.ts';
+import { isConnected, otherMembers, pauseFor, takesCalls } from '../peers/index.ts';
+import type { Partition } from '../replica/index.ts';
+import {
+  isLeading,
+  LocalOrigin,
+  partitionOf,
+  submitProposal,
+  systemProposal,
+} from '../replica/index.ts';
+import type { CommitResult, WaitLimits } from '../shared/index.ts';
+import { badArgument, formingReason, limitsOf, nowMs, waited } from '../shared/index.ts';
 import type { Control } from './state/context.ts';
 
 /** An operation under way, for a caller or for the node itself. */

@@ -12,11 +12,10 @@ import {
 import { checkedWanted, rolesAmong, type WantedRole } from '../../cluster/wanted-members.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { checkUpgraded } from '../peers/features.ts';
-import { partitionOf } from '../replica/replicas.ts';
-import type { SetMembersResult } from '../shared/api/node.ts';
-import { badArgument } from '../shared/bad-argument.ts';
-import type { WaitLimits } from '../shared/wait.ts';
+import { checkUpgraded } from '../peers/index.ts';
+import { partitionOf } from '../replica/index.ts';
+import type { SetMembersResult, WaitLimits } from '../shared/index.ts';
+import { badArgument } from '../shared/index.ts';
 import { changePlaced, placedGoal } from './balance/placing.ts';
 import { refreshMap } from './map/committing.ts';
 import {

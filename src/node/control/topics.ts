@@ -1,7 +1,7 @@
 // The calls of peers that this layer answers.
 
-import type { Topic } from '../peers/calls.ts';
-import { clockTopic } from '../peers/clocks.ts';
+import type { Topic } from '../peers/index.ts';
+import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
 import { replicaTopic, stepTopic } from './partitions/range-calls.ts';

@@ -1,7 +1,8 @@
 // Reads the wall clocks of the peers. The timestamps of frames would not do: they show the time that the nodes have agreed on.
 
 import { nothing, whole } from '../../base/codec.ts';
-import { nowMs, type Shared } from '../shared/context.ts';
+import type { Shared } from '../shared/index.ts';
+import { nowMs } from '../shared/index.ts';
 import type { Topic } from './calls.ts';
 import type { Peers } from './context.ts';
 import { tryInquire } from './inquiries.ts';

@@ -2,8 +2,7 @@
 
 import type { Codec } from '../../base/codec.ts';
 import type { Endpoint, MemberStart, NodeId, Transport } from '../../ports/transport.ts';
-import type { Shared } from '../shared/context.ts';
-import type { Wait } from '../shared/wait.ts';
+import type { Shared, Wait } from '../shared/index.ts';
 import type { Outbox } from './outbox.ts';
 import { type MemberTable, newPeer, type Release } from './table.ts';
 

@@ -4,8 +4,8 @@
 import { KommanderError } from '../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { FeatureName, FeatureObstacle } from '../shared/api/upgrade.ts';
-import { encodeNumber, metaKeys } from '../shared/formats/meta.ts';
+import type { FeatureName, FeatureObstacle } from '../shared/index.ts';
+import { encodeNumber, metaKeys } from '../shared/index.ts';
 import type { Peers } from './context.ts';
 import { connectedIds, isConnected, type PeerTable, type Release } from './table.ts';
 

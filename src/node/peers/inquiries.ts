@@ -2,7 +2,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { nowMs } from '../shared/context.ts';
+import { nowMs } from '../shared/index.ts';
 import { callPeer, type PeerCall, takesCalls } from './calls.ts';
 import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';

@@ -9,9 +9,8 @@ import {
   withoutEffect,
 } from '../../base/errors.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
-import { checkOpen } from '../shared/call-options.ts';
-import { nowMs, type Shared } from '../shared/context.ts';
-import { type WaitLimits, waited } from '../shared/wait.ts';
+import type { Shared, WaitLimits } from '../shared/index.ts';
+import { checkOpen, nowMs, waited } from '../shared/index.ts';
 import type { Peers } from './context.ts';
 
 /** The first pause between two attempts. It doubles, up to a quarter of an election timeout. */

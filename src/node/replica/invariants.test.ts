@@ -10,7 +10,7 @@ import { partitionOf } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 import { type Proposal, systemProposal } from './state/proposals.ts';
-import type { SnapshotSend } from './state/snapshots/transfers.ts';
+import type { SnapshotSend } from './state/transfers.ts';
 import { enqueueBase } from './storage/queue.ts';
 import { unwatch } from './turns.ts';
 

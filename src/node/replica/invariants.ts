@@ -3,12 +3,11 @@
 // of the writer are asserted where they happen, in production too.
 
 import { assert } from '../../base/assert.ts';
-import { originalIndex } from '../shared/formats/gaps.ts';
-import { isBorrowed } from '../shared/formats/snapshot-descriptor.ts';
+import { isBorrowed, originalIndex } from '../shared/index.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 import type { Proposal } from './state/proposals.ts';
-import type { StorageWriter } from './state/storage/writer.ts';
+import type { StorageWriter } from './state/writer.ts';
 
 /** Checks what the node keeps for all partitions. @throws AssertionError naming the broken invariant */
 export function checkNodeInvariants({ writer, turns, snapshots, ranges }: Replicas): void {

@@ -1,6 +1,6 @@
 // The calls of peers that this layer answers.
 
-import type { Topic } from '../peers/calls.ts';
+import type { Topic } from '../peers/index.ts';
 import { ledgerTopic } from './calls/ledger-calls.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';

@@ -1,6 +1,6 @@
 // The calls of peers that this layer answers.
 
-import type { Topic } from '../peers/calls.ts';
+import type { Topic } from '../peers/index.ts';
 import { backupTopics } from './backup/remote-copies.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';

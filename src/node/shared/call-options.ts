@@ -1,7 +1,7 @@
 // Checks what all calls of a node have in common: their options, their time limits, and that the node is open.
 
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
-import type { ReplicateOptions, WaitOptions } from './api/node.ts';
+import type { ReplicateOptions, WaitOptions } from './api/calls.ts';
 import { badArgument } from './bad-argument.ts';
 import { nowMs, type Shared } from './context.ts';
 import type { WaitLimits } from './wait.ts';

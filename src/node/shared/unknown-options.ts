@@ -5,8 +5,7 @@
 import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
 import type { Observer } from '../../ports/observer.ts';
-import type { WriteOptions } from './api/calls.ts';
-import type { ReplicateOptions } from './api/node.ts';
+import type { ReplicateOptions, WriteOptions } from './api/calls.ts';
 
 const checkpointOptions: Readonly<Record<keyof ReplicateOptions, true>> = {
   signal: true,

@@ -12,13 +12,9 @@ import {
   typedPartition,
   typedRoute,
 } from '../../node/services/routing/typed-handles.ts';
+import type { CommitResult, ReadOptions } from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
-import type {
-  CommitResult,
-  KommanderNode,
-  LogHold,
-  ReadOptions,
-} from '../../node/shared/api/node.ts';
+import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';

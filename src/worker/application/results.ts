@@ -2,7 +2,7 @@
 // caller gets the very object that `apply` returned. Only a write that began before an `apply` can
 // receive one of its results.
 
-import type { CommitResult } from '../../node/shared/api/node.ts';
+import type { CommitResult } from '../../node/shared/api/calls.ts';
 import { jsonOf, packResult, unpackResults } from '../../node/shared/formats/results.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';

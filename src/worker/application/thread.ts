@@ -7,7 +7,7 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
-import type { WaitOptions } from '../../node/shared/api/node.ts';
+import type { WaitOptions } from '../../node/shared/api/calls.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { threadProgram } from '../../ports/thread-program.ts';
 import { systemClock } from '../../time/system-clock.ts';

@@ -2,7 +2,7 @@
 // stand-ins, which give the node the bytes and the JSON that it would have made of the real
 // results.
 
-import type { CommitResult } from '../../node/shared/api/node.ts';
+import type { CommitResult } from '../../node/shared/api/calls.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ResultReference, SentCommit, SentResults } from '../protocol.ts';

@@ -5,7 +5,7 @@
 import { must } from '../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import type { ReadOptions } from '../../../src/node/shared/api/node.ts';
+import type { ReadOptions } from '../../../src/node/shared/api/calls.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
 import {
   type KeyValueMachine,

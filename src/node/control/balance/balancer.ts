@@ -1,14 +1,11 @@
 // Connects the balancer to its node: the tick, the calls of peers, and the methods for callers.
 
 import { type MapCommand, nextMap } from '../../../cluster/map-commands.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { checkUpgraded } from '../../peers/features.ts';
-import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
-import { callLeader } from '../../replica/leadership/leader-calls.ts';
-import type { BalanceMethods } from '../../shared/api/balance.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
+import type { Topic } from '../../peers/index.ts';
+import { checkUpgraded, retry, throwWithoutEffect, whenMisrouted } from '../../peers/index.ts';
+import { callLeader } from '../../replica/index.ts';
+import type { BalanceMethods, WaitOptions } from '../../shared/index.ts';
+import { badArgument, checkedOptions, checkOpen, limitsOf } from '../../shared/index.ts';
 import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import { checkedPlan, type Operation, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';

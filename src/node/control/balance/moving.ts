@@ -10,12 +10,16 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import { demandOf, roleIn } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { callPeer, type Topic } from '../../peers/calls.ts';
-import { expectLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { submitTransfer } from '../../replica/leadership/leadership.ts';
-import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { waited } from '../../shared/wait.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer } from '../../peers/index.ts';
+import {
+  expectLeader,
+  hasCaughtUp,
+  ledPartition,
+  partitionOf,
+  submitTransfer,
+} from '../../replica/index.ts';
+import { waited } from '../../shared/index.ts';
 import type { Found } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
 import { backgroundOperation, isCallable, roundTripLimits } from '../operation.ts';

@@ -26,11 +26,10 @@ import {
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { nodesOf } from '../../peers/members.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { PlacementOptions } from '../../shared/api/balance.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { areLabels, labelsRule } from '../../shared/options.ts';
+import { nodesOf } from '../../peers/index.ts';
+import { partitionOf } from '../../replica/index.ts';
+import type { PlacementOptions } from '../../shared/index.ts';
+import { areLabels, badArgument, labelsRule } from '../../shared/index.ts';
 import { type Found, findMembers } from '../members/finding.ts';
 import {
   changePartitions,

@@ -6,7 +6,7 @@ import { messageOf } from '../../../base/thrown.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { claimToLead, planBalance } from '../../../cluster/balance-plan.ts';
 import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
-import type { BalanceStep } from '../../shared/api/balance.ts';
+import type { BalanceStep } from '../../shared/index.ts';
 import { refreshMap } from '../map/committing.ts';
 import { backgroundOperation, leadsSystem, pause, systemPartition } from '../operation.ts';
 import type { Watch, WatchedPartition } from '../state/balance.ts';

@@ -2,14 +2,15 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { ownReplicaId } from '../../peers/members.ts';
-import { noteReadmitted } from '../../peers/table.ts';
-import { endTransfers } from '../../replica/snapshots/receiving.ts';
-import { replaceReplicaId } from '../../replica/state/partition.ts';
-import { storeMeta } from '../../replica/storage/queue.ts';
-import { markDirty, scheduleTurn } from '../../replica/turns.ts';
-import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
-import { enterState } from '../../shared/lifecycle.ts';
+import { noteReadmitted, ownReplicaId } from '../../peers/index.ts';
+import {
+  endTransfers,
+  markDirty,
+  replaceReplicaId,
+  scheduleTurn,
+  storeMeta,
+} from '../../replica/index.ts';
+import { clusterIdOf, enterState, membersMetadata } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 import { tellPeers } from './sending.ts';
 

@@ -17,7 +17,8 @@ import {
 } from '../../../cluster/system-state.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
-import { encodeGenesis, type Genesis, readGenesis } from '../../shared/formats/genesis-record.ts';
+import type { Genesis } from '../../shared/index.ts';
+import { encodeGenesis, readGenesis } from '../../shared/index.ts';
 
 export interface JoinRequest {
   readonly kind: 'join';

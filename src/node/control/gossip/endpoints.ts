@@ -5,7 +5,7 @@ import { isWildcardEndpoint } from '../../../base/endpoint.ts';
 import { memberNamed, type Roster, withEndpoint } from '../../../cluster/roster.ts';
 import type { DiscoveredNode } from '../../../ports/discovery.ts';
 import type { Endpoint, MemberAddress, NodeId } from '../../../ports/transport.ts';
-import { connectPeer, noteEndpoint } from '../../peers/addresses.ts';
+import { connectPeer, noteEndpoint } from '../../peers/index.ts';
 import type { Control } from '../state/context.ts';
 
 /**

@@ -6,14 +6,9 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
-import { noteEndpoint } from '../../peers/addresses.ts';
-import { connectedPeers } from '../../peers/table.ts';
-import { hearsLeader, partitionOf } from '../../replica/replicas.ts';
-import {
-  clusterIdOf,
-  hasReplaced,
-  isFoundedTogether,
-} from '../../shared/formats/genesis-record.ts';
+import { connectedPeers, noteEndpoint } from '../../peers/index.ts';
+import { hearsLeader, partitionOf } from '../../replica/index.ts';
+import { clusterIdOf, hasReplaced, isFoundedTogether } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 import { askNode, type Heard, type MemberAnswer } from './direct-requests.ts';
 import { ownEndpoint } from './endpoints.ts';

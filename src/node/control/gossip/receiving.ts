@@ -12,9 +12,8 @@ import type {
   MemberStart,
   NodeId,
 } from '../../../ports/transport.ts';
-import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
-import { hearRelease } from '../../peers/releases.ts';
-import { type Peer, trust, tryDistrust } from '../../peers/table.ts';
+import type { Peer } from '../../peers/index.ts';
+import { hearRelease, noteAddress, noteEndpoint, trust, tryDistrust } from '../../peers/index.ts';
 import type { Control } from '../state/context.ts';
 import {
   isOtherDirectory,

@@ -11,11 +11,9 @@ import {
   type RosterMember,
 } from '../../../cluster/roster.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { noteAddress } from '../../peers/addresses.ts';
-import { ownReplicaId } from '../../peers/members.ts';
-import { addPeer, forgetPeer } from '../../peers/table.ts';
-import { losePeer } from '../../replica/loop/lost-peers.ts';
-import type { ClusterMember } from '../../shared/api/node.ts';
+import { addPeer, forgetPeer, noteAddress, ownReplicaId } from '../../peers/index.ts';
+import { losePeer } from '../../replica/index.ts';
+import type { ClusterMember } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 import { isOtherDirectory, noteAdmission, rejectDirectory, storeMembers } from './admissions.ts';
 import { tellPeers } from './sending.ts';

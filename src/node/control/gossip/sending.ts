@@ -4,11 +4,15 @@
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
-import { isUnheard } from '../../peers/contact.ts';
-import { peerHas } from '../../peers/features.ts';
-import { toldRelease } from '../../peers/releases.ts';
-import { connectedIds, connectedPeers, type Peer } from '../../peers/table.ts';
-import { scheduleTurn } from '../../replica/turns.ts';
+import type { Peer } from '../../peers/index.ts';
+import {
+  connectedIds,
+  connectedPeers,
+  isUnheard,
+  peerHas,
+  toldRelease,
+} from '../../peers/index.ts';
+import { scheduleTurn } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 import { afterMove, announcedAddresses } from './endpoints.ts';
 import { knownStarts } from './starts.ts';

@@ -8,9 +8,10 @@ import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes
 import { list, record, text, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
-import { noteStart, type Peer, type PeerTable } from '../../peers/table.ts';
-import { storeMeta, storeMetaLazily } from '../../replica/storage/queue.ts';
-import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { Peer, PeerTable } from '../../peers/index.ts';
+import { noteStart } from '../../peers/index.ts';
+import { storeMeta, storeMetaLazily } from '../../replica/index.ts';
+import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 
 type Metadata = ReadonlyMap<string, Uint8Array>;

@@ -1,6 +1,6 @@
 // What gossip does at every tick: it repeats its messages, and keeps the connections up to date.
 
-import { isMetaStored } from '../../replica/storage/queue.ts';
+import { isMetaStored } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 import { connectMissing } from './endpoints.ts';
 import { lookAround } from './lookups.ts';

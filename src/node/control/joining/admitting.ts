@@ -6,11 +6,14 @@ import { memberCountMax } from '../../../base/node-limits.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
-import { checkUpgraded, releaseRefusal } from '../../peers/features.ts';
-import { connectedPeers, tryNoteEmptied } from '../../peers/table.ts';
-import { membershipRefused } from '../../replica/membership/changes.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import {
+  checkUpgraded,
+  connectedPeers,
+  releaseRefusal,
+  tryNoteEmptied,
+} from '../../peers/index.ts';
+import { membershipRefused, partitionOf } from '../../replica/index.ts';
+import { clusterIdOf } from '../../shared/index.ts';
 import { readmitCommand } from '../gossip/admissions.ts';
 import {
   aboutSelf,

@@ -10,17 +10,17 @@ import { isRemoved, type Roster } from '../../../cluster/roster.ts';
 import { genesisState } from '../../../cluster/system-state.ts';
 import type { StoredPartition, WalContents } from '../../../ports/wal.ts';
 import { drawNonce } from '../../../time/seed.ts';
-import { baseDescriptor } from '../../replica/snapshots/stored.ts';
-import { newStoredPartition } from '../../replica/state/partition.ts';
+import { baseDescriptor, newStoredPartition } from '../../replica/index.ts';
+import type { FirstMembers, Genesis, NodeSettings } from '../../shared/index.ts';
 import {
   acceptedAgain,
+  checkRestored,
   decodeGenesis,
-  type Genesis,
+  decodeMetadata,
+  metaKeys,
   newGenesis,
   storedRoster,
-} from '../../shared/formats/genesis-record.ts';
-import { checkRestored, decodeMetadata, metaKeys } from '../../shared/formats/meta.ts';
-import type { FirstMembers, NodeSettings } from '../../shared/options.ts';
+} from '../../shared/index.ts';
 import { nodeRemoved } from '../gossip/roster.ts';
 
 /** The cluster that a node belongs to. */

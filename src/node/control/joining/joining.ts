@@ -5,7 +5,7 @@
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
-import { chosenGenesis, clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import { chosenGenesis, clusterIdOf } from '../../shared/index.ts';
 import { wiped } from '../gossip/admissions.ts';
 import type { Heard, MemberAnswer } from '../gossip/direct-requests.ts';
 import { checkPartitions, type FirstState } from './first-state.ts';

@@ -14,8 +14,8 @@ import {
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
 import type { Wal } from '../../../ports/wal.ts';
-import { metaKeys } from '../../shared/formats/meta.ts';
-import type { NodeSettings } from '../../shared/options.ts';
+import type { NodeSettings } from '../../shared/index.ts';
+import { metaKeys } from '../../shared/index.ts';
 import {
   aboutSelf,
   askNode,

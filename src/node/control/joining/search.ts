@@ -5,11 +5,8 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
-import {
-  chosenGenesis,
-  type Genesis,
-  isFoundedTogether,
-} from '../../shared/formats/genesis-record.ts';
+import type { Genesis } from '../../shared/index.ts';
+import { chosenGenesis, isFoundedTogether } from '../../shared/index.ts';
 import type { Heard } from '../gossip/direct-requests.ts';
 import { askAll, type Newcomer, noteHint } from './newcomer.ts';
 

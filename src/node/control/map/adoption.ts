@@ -4,15 +4,18 @@
 import { encode } from '../../../base/codec.ts';
 import { mapCodec } from '../../../cluster/map-format.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import { endPauses } from '../../peers/retry.ts';
-import { expectLeader } from '../../replica/leadership/leader-calls.ts';
-import { addPartition, nobody } from '../../replica/ranges/adding.ts';
-import { noteRetired } from '../../replica/ranges/dropping.ts';
-import { campaignEagerly } from '../../replica/ranges/first-leader.ts';
-import { hasReplica } from '../../replica/state/partition.ts';
-import { storeMeta } from '../../replica/storage/queue.ts';
-import { scheduleTurn } from '../../replica/turns.ts';
-import { metaKeys } from '../../shared/formats/meta.ts';
+import { endPauses } from '../../peers/index.ts';
+import {
+  addPartition,
+  campaignEagerly,
+  expectLeader,
+  hasReplica,
+  nobody,
+  noteRetired,
+  scheduleTurn,
+  storeMeta,
+} from '../../replica/index.ts';
+import { metaKeys } from '../../shared/index.ts';
 import { tellPeers } from '../gossip/sending.ts';
 import { leadsSystem } from '../operation.ts';
 import type { Control } from '../state/context.ts';

@@ -11,18 +11,20 @@ import type { MapCommand } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
 import { changeAt, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
-import { checkUpgraded, earlierMember } from '../../peers/features.ts';
-import { poll, retry, whenMisrouted } from '../../peers/retry.ts';
-import { connectedPeers } from '../../peers/table.ts';
-import { isFollowing } from '../../replica/lag/lagging.ts';
-import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { submitRead } from '../../replica/reads/reads.ts';
-import type { ReadResult } from '../../shared/api/node.ts';
-import { limitsOf } from '../../shared/call-options.ts';
-import { systemTypes } from '../../shared/formats/system-types.ts';
-import { formingReason } from '../../shared/forming-reason.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+import type { Topic } from '../../peers/index.ts';
+import {
+  callPeer,
+  checkUpgraded,
+  connectedPeers,
+  earlierMember,
+  poll,
+  retry,
+  takesCalls,
+  whenMisrouted,
+} from '../../peers/index.ts';
+import { callLeader, isFollowing, ledPartition, submitRead } from '../../replica/index.ts';
+import type { ReadResult, WaitLimits } from '../../shared/index.ts';
+import { formingReason, limitsOf, systemTypes, waited } from '../../shared/index.ts';
 import { commitAsLeader, roundTripLimits, systemPartition, writeLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { adoptMap } from './adoption.ts';

@@ -5,21 +5,20 @@ import { unknownPartition } from '../../../cluster/map-commands.ts';
 import type { PartitionMembers } from '../../../cluster/member-plan.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
-import { connectedIds, isConnected } from '../../peers/table.ts';
-import { expectLeader, searchLeader } from '../../replica/leadership/leader-calls.ts';
+import { connectedIds, isConnected } from '../../peers/index.ts';
+import type { LeaderAnswer, MembersRequest, Partition } from '../../replica/index.ts';
 import {
   answerAsLeader,
   answerIn,
   encodeMembersRequest,
-  type LeaderAnswer,
-  type MembersRequest,
-} from '../../replica/membership/members-answer.ts';
-import { sendProposal } from '../../replica/proposals/proposals.ts';
-import { leaderNode } from '../../replica/replicas.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import { systemProposal } from '../../replica/state/proposals.ts';
-import { systemTypes } from '../../shared/formats/system-types.ts';
-import { waited } from '../../shared/wait.ts';
+  expectLeader,
+  hasReplica,
+  leaderNode,
+  searchLeader,
+  sendProposal,
+  systemProposal,
+} from '../../replica/index.ts';
+import { systemTypes, waited } from '../../shared/index.ts';
 import {
   checkRunning,
   isOver,

@@ -17,13 +17,17 @@ import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { isTakingPart } from '../../peers/table.ts';
-import { membershipProposal } from '../../replica/membership/changes.ts';
-import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import type { SetMembersResult } from '../../shared/api/node.ts';
-import { waited } from '../../shared/wait.ts';
+import { isTakingPart } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  hasReplica,
+  membershipProposal,
+  partitionOf,
+  sendProposal,
+  submitProposal,
+} from '../../replica/index.ts';
+import type { SetMembersResult } from '../../shared/index.ts';
+import { waited } from '../../shared/index.ts';
 import { refreshMap } from '../map/committing.ts';
 import {
   isOver,

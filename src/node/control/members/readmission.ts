@@ -9,13 +9,11 @@ import { encodeReadmission, type Readmission } from '../../../cluster/system-sta
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { releaseRefusal } from '../../peers/features.ts';
-import { isConnected, otherDirectoryOf } from '../../peers/table.ts';
-import { formerReplicas } from '../../replica/membership/readmission-step.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { ReadmissionResult } from '../../shared/api/node.ts';
-import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
-import { systemTypes } from '../../shared/formats/system-types.ts';
+import { isConnected, otherDirectoryOf, releaseRefusal } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { formerReplicas } from '../../replica/index.ts';
+import type { ReadmissionResult } from '../../shared/index.ts';
+import { OutgoingPayload, systemTypes, typeBytes } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 
 /**

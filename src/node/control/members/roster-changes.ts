@@ -2,14 +2,16 @@
 
 import { encodeRoster, lineageMax, type Roster } from '../../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
-import { checkUpgraded } from '../../peers/features.ts';
-import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
-import type { CommitResult } from '../../shared/api/node.ts';
-import { nowMs } from '../../shared/context.ts';
-import { systemTypes } from '../../shared/formats/system-types.ts';
-import { waited } from '../../shared/wait.ts';
+import { checkUpgraded } from '../../peers/index.ts';
+import {
+  LocalOrigin,
+  partitionOf,
+  sendProposal,
+  submitProposal,
+  systemProposal,
+} from '../../replica/index.ts';
+import type { CommitResult } from '../../shared/index.ts';
+import { nowMs, systemTypes, waited } from '../../shared/index.ts';
 import { type Operation, pause, roundTripLimits, transientReason } from '../operation.ts';
 import { findMembers } from './finding.ts';
 

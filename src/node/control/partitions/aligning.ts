@@ -5,7 +5,7 @@ import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts
 import type { RangeChange } from '../../../cluster/partition-map.ts';
 import { isJoining, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { partitionOf } from '../../replica/replicas.ts';
+import { partitionOf } from '../../replica/index.ts';
 import { type Found, findMembers } from '../members/finding.ts';
 import type { Goal } from '../members/partition-steps.ts';
 import { isCallable, type Operation } from '../operation.ts';

@@ -11,18 +11,15 @@ import {
 } from '../../../cluster/map-commands.ts';
 import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { checkUpgraded } from '../../peers/features.ts';
-import { nodesOf } from '../../peers/members.ts';
-import { checkedKey } from '../../replica/calls/arguments.ts';
-import { partitionOf } from '../../replica/replicas.ts';
+import { checkUpgraded, nodesOf } from '../../peers/index.ts';
+import { checkedKey, partitionOf } from '../../replica/index.ts';
 import type {
   PartitionChange,
   PartitionChangeOptions,
   PartitionInfo,
   PartitionMethods,
-} from '../../shared/api/map.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions, limitsOf } from '../../shared/call-options.ts';
+} from '../../shared/index.ts';
+import { badArgument, checkedOptions, limitsOf } from '../../shared/index.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
 import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import { findMembers } from '../members/finding.ts';

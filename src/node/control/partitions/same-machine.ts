@@ -3,7 +3,7 @@
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { instanceOf } from '../../../typed/machine.ts';
-import { partitionOf } from '../../replica/replicas.ts';
+import { partitionOf } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 
 /** Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is called on trial. @throws PARTITION_REFUSED */

@@ -4,16 +4,20 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
 import { lastTerm } from '../../../raft/log.ts';
-import { earlierMember } from '../../peers/features.ts';
-import { stopPartition } from '../../replica/failure.ts';
-import { observeMassEvent } from '../../replica/mass-events.ts';
-import { noteRemoved } from '../../replica/membership/changes.ts';
-import { dismissCallers, emptyReplica, isAtRest } from '../../replica/ranges/dropping.ts';
-import { isNeededBySplit } from '../../replica/ranges/in-memory.ts';
-import { hearsLeader } from '../../replica/replicas.ts';
-import type { MissedRemoval } from '../../replica/state/membership.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import { guard } from '../../replica/turns.ts';
+import { earlierMember } from '../../peers/index.ts';
+import type { MissedRemoval, Partition } from '../../replica/index.ts';
+import {
+  dismissCallers,
+  emptyReplica,
+  guard,
+  hasReplica,
+  hearsLeader,
+  isAtRest,
+  isNeededBySplit,
+  noteRemoved,
+  observeMassEvent,
+  stopPartition,
+} from '../../replica/index.ts';
 import { refreshMap } from '../map/committing.ts';
 import { type Found, findMembers } from '../members/finding.ts';
 import { backgroundOperation, type Operation, pause, roundTripLimits } from '../operation.ts';

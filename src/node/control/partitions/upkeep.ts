@@ -1,10 +1,12 @@
 // What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and data that this node
 // no longer needs goes.
 
-import { dropRetired } from '../../replica/ranges/dropping.ts';
-import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
-import { stopStrandedSources } from '../../replica/ranges/in-memory.ts';
-import { storeRanges } from '../../replica/ranges/storing.ts';
+import {
+  dropRetired,
+  repeatCampaigns,
+  stopStrandedSources,
+  storeRanges,
+} from '../../replica/index.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import { driveChanges } from './driving.ts';

@@ -6,7 +6,7 @@ import type { Health, Rates } from '../../../cluster/load.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId, Term } from '../../../raft/types.ts';
-import type { BalanceStep } from '../../shared/api/balance.ts';
+import type { BalanceStep } from '../../shared/index.ts';
 
 /** Sums since the start of a node. */
 export interface Meters {

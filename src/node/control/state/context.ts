@@ -2,9 +2,10 @@
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
-import type { Peers } from '../../peers/context.ts';
-import type { Replicas } from '../../replica/state/context.ts';
-import { type Cluster, nowMs, type Shared } from '../../shared/context.ts';
+import type { Peers } from '../../peers/index.ts';
+import type { Replicas } from '../../replica/index.ts';
+import type { Cluster, Shared } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import { type BalanceWork, newBalanceWork } from './balance.ts';
 import { type Gossip, newGossip } from './gossip.ts';
 import type { Joining } from './joining.ts';

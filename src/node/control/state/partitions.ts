@@ -1,6 +1,6 @@
 // What a node keeps to drive splits and merges, and to find the replicas that it no longer needs.
 
-import type { Partition } from '../../replica/state/partition.ts';
+import type { Partition } from '../../replica/index.ts';
 
 export interface PartitionWork {
   /** The versions of the splits and merges that this node is driving, each with the reason why it does not advance. */

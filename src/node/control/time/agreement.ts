@@ -5,11 +5,9 @@ import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
 import { clockToleranceMs, isPlausible } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { readPeerClocks } from '../../peers/clocks.ts';
-import { markDirty } from '../../replica/turns.ts';
-import { nowMs } from '../../shared/context.ts';
-import { confirmStart, moveTime, noteCompared } from '../../shared/time/stamping.ts';
-import { driftMsMax } from '../../shared/time/state.ts';
+import { readPeerClocks } from '../../peers/index.ts';
+import { markDirty } from '../../replica/index.ts';
+import { confirmStart, driftMsMax, moveTime, noteCompared, nowMs } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 
 /** Finds a clock that runs fast or slow without ever jumping. */

@@ -4,8 +4,7 @@
 import type { Frame, FrameItem, NodeId } from '../../../ports/transport.ts';
 import { clockToleranceMs } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { disputeStart, mergeTimestamp } from '../../shared/time/stamping.ts';
-import { driftMsMax } from '../../shared/time/state.ts';
+import { disputeStart, driftMsMax, mergeTimestamp } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 import { endStart, stepTime } from './agreement.ts';
 

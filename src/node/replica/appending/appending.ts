@@ -7,11 +7,15 @@ import { entryOverheadBytes } from '../../../raft/log.ts';
 import { hasRoomFor, propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import { Role } from '../../../raft/types.ts';
-import { effectsOf, type LedgerEntry, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
-import { encodeNumber } from '../../shared/formats/meta.ts';
-import { OutgoingPayload } from '../../shared/formats/payload.ts';
-import { systemTypes } from '../../shared/formats/system-types.ts';
-import { mayStamp } from '../../shared/time/stamping.ts';
+import type { LedgerEntry } from '../../shared/index.ts';
+import {
+  effectsOf,
+  encodeNumber,
+  ledgerPayload,
+  mayStamp,
+  OutgoingPayload,
+  systemTypes,
+} from '../../shared/index.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/changes.ts';
 import { diskFull, dropped } from '../proposals/errors.ts';

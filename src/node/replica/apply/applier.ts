@@ -5,9 +5,14 @@
 import { decodeConfChange } from '../../../raft/conf-change.ts';
 import { applyConfChange } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, payloadOf, type Snapshot } from '../../../raft/types.ts';
-import { originalEntries, originalIndex } from '../../shared/formats/gaps.ts';
-import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
-import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
+import {
+  descriptorOf,
+  isSystemType,
+  originalEntries,
+  originalIndex,
+  storedName,
+  systemTypes,
+} from '../../shared/index.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { settleMembershipWaits } from '../membership/changes.ts';

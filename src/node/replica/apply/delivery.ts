@@ -8,8 +8,13 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
-import { applicationEntries, ledgerEntryIn } from '../../shared/formats/ledger-entries.ts';
-import { payloadDataStart, payloadTimestamp, payloadType } from '../../shared/formats/payload.ts';
+import {
+  applicationEntries,
+  ledgerEntryIn,
+  payloadDataStart,
+  payloadTimestamp,
+  payloadType,
+} from '../../shared/index.ts';
 import { applyToLedger } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -2,21 +2,21 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf } from '../../../base/plain-object.ts';
-import type { WriteOptions } from '../../shared/api/calls.ts';
-import type { ProposalInput, ReadOptions } from '../../shared/api/node.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
+import type { ProposalInput } from '../../../ports/state-machine.ts';
+import type { OutgoingPayload, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
 import {
+  badArgument,
   checkedOptions,
   checkOpen,
+  checkOptionNames,
+  commandsMax,
   limitsOf,
   noOptions,
+  reservedPrefix,
   retryingMs,
-} from '../../shared/call-options.ts';
-import { commandsMax } from '../../shared/formats/ledger-entries.ts';
-import { type OutgoingPayload, typeBytes, typeBytesMax } from '../../shared/formats/payload.ts';
-import { reservedPrefix } from '../../shared/formats/system-types.ts';
-import { checkOptionNames } from '../../shared/unknown-options.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
+  typeBytes,
+  typeBytesMax,
+} from '../../shared/index.ts';
 import { notEncoded } from '../proposals/errors.ts';
 import { copiedPayload } from '../proposals/staging.ts';
 import type { Write } from '../proposals/write.ts';

@@ -1,9 +1,8 @@
 // Makes one attempt of a request to the ledger: through this node's replica or, if the replica is missing or lags, by a call to the leader.
 
 import { block, flag, optional, record, whole } from '../../../base/codec.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { decodeLedgerRequest, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
+import type { Topic } from '../../peers/index.ts';
+import { checkOpen, decodeLedgerRequest, ledgerPayload, limitsOf } from '../../shared/index.ts';
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { receiptCodec } from '../ledger/ledger-format.ts';

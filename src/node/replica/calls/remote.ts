@@ -19,17 +19,17 @@ import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { earlierMember, peerLacks } from '../../peers/features.ts';
-import type { CommitResult } from '../../shared/api/calls.ts';
-import { limitsOf, restMs } from '../../shared/call-options.ts';
+import type { Topic } from '../../peers/index.ts';
+import { earlierMember, peerLacks } from '../../peers/index.ts';
+import type { CommitResult, PackedResult, WaitLimits } from '../../shared/index.ts';
 import {
-  type PackedResult,
+  limitsOf,
   packedResult,
   packResult,
+  restMs,
   unpackResults,
-} from '../../shared/formats/results.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+  waited,
+} from '../../shared/index.ts';
 import { isStaying } from '../appending/refusals.ts';
 import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
 import { callLeader, expectLeader, ledPartition } from '../leadership/leader-calls.ts';

@@ -1,8 +1,7 @@
 // Checks the options by which a write gets a session or becomes a ticket.
 
-import type { WriteOptions } from '../../shared/api/calls.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { ticketMsMax } from '../../shared/formats/ledger-entries.ts';
+import type { WriteOptions } from '../../shared/index.ts';
+import { badArgument, ticketMsMax } from '../../shared/index.ts';
 import type { Once } from '../proposals/write.ts';
 
 const keyBytesMax = 255;

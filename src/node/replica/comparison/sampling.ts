@@ -4,16 +4,17 @@ import { createHash } from 'node:crypto';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { isHostStopped, nowMs } from '../../shared/context.ts';
+import type { Topic } from '../../peers/index.ts';
 import {
   appendAll,
   closeStateStream,
+  isHostStopped,
+  messageText,
+  nowMs,
   openStateStream,
   StateStreamError,
   slicingSink,
-} from '../../shared/state-stream.ts';
-import { messageText } from '../../shared/wording.ts';
+} from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { stateBytesOf } from '../memory/state-sizes.ts';
 import { addPause, cancelPause } from '../pauses.ts';

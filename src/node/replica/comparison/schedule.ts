@@ -3,8 +3,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { limitsIn } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
 import { callLeader } from '../leadership/leader-calls.ts';
 import { isLeading } from '../replicas.ts';
 import { comparisonsOf, type Due } from '../state/comparison.ts';

@@ -4,9 +4,9 @@
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { nodesOf } from '../../peers/members.ts';
-import type { Verdict } from '../../shared/api/comparison.ts';
+import type { Topic } from '../../peers/index.ts';
+import { nodesOf } from '../../peers/index.ts';
+import type { Verdict } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { comparisonsOf, type ReplicaComparisons } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';

@@ -2,7 +2,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
-import type { KeyMove } from '../../shared/api/feed.ts';
+import type { KeyMove } from '../../shared/index.ts';
 
 export function moveOf(step: RangeStep, index: number): KeyMove {
   const { kind, sourceId, targetId, range, version: rangeVersion } = step;

@@ -4,7 +4,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { storedIndex } from '../../shared/formats/gaps.ts';
+import { storedIndex } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 
 /** A feed may begin in the future. In a cluster with gaps, a feed that begins further ahead than this is from another cluster. */

@@ -14,10 +14,8 @@ import {
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../../../raft/types.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { checkOpen } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
-import { waited } from '../../shared/wait.ts';
+import type { Topic } from '../../peers/index.ts';
+import { checkOpen, nowMs, waited } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';

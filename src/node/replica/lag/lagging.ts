@@ -1,8 +1,8 @@
 // What follows when a replica lags: which calls the leader serves instead, and what the calls that stay here must wait for. `surveys.ts` decides whether a replica lags.
 
 import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
-import { takesCalls } from '../../peers/calls.ts';
-import { nowMs } from '../../shared/context.ts';
+import { takesCalls } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import { hearsLeader, leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';

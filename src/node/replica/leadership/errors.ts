@@ -1,7 +1,7 @@
 // The errors of calls that need a leader.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { formingReason } from '../../shared/forming-reason.ts';
+import { formingReason } from '../../shared/index.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

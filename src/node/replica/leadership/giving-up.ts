@@ -4,7 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
 import { stepDown, successors, transferLeadership } from '../../../raft/raft.ts';
-import { nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';

@@ -2,8 +2,8 @@
 
 import { successors, transferLeadership } from '../../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { isConnected } from '../../peers/table.ts';
-import { nowMs } from '../../shared/context.ts';
+import { isConnected } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

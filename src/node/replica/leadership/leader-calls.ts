@@ -2,8 +2,8 @@
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { callPeer, type PeerCall, takesCalls } from '../../peers/calls.ts';
-import { connectedIds } from '../../peers/table.ts';
+import type { PeerCall } from '../../peers/index.ts';
+import { callPeer, connectedIds, takesCalls } from '../../peers/index.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';

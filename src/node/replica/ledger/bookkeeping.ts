@@ -4,14 +4,8 @@ import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { timestampAfter } from '../../../time/timestamp.ts';
-import {
-  bytesOfCommands,
-  type Decision,
-  type Expiry,
-  type LedgerEntry,
-  type LedgerRequest,
-  type WriteId,
-} from '../../shared/formats/ledger-entries.ts';
+import type { Decision, Expiry, LedgerEntry, LedgerRequest, WriteId } from '../../shared/index.ts';
+import { bytesOfCommands } from '../../shared/index.ts';
 import {
   countSession,
   type EntryPlace,

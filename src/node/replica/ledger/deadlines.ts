@@ -2,7 +2,7 @@
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
-import { nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/ledger.ts';
 

@@ -1,14 +1,8 @@
 // The leader proposes an expiry when a ticket has passed its deadline or receipts are old enough. The age of a receipt is measured on the monotonic clock, from when this replica first had it. So neither a wall clock that jumps nor a restart makes a receipt expire early.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { limitsOf } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
-import {
-  type Expiry,
-  type LedgerRequest,
-  ledgerPayload,
-  noCommands,
-} from '../../shared/formats/ledger-entries.ts';
+import type { Expiry, LedgerRequest } from '../../shared/index.ts';
+import { ledgerPayload, limitsOf, noCommands, nowMs } from '../../shared/index.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Ledger } from '../state/ledger.ts';

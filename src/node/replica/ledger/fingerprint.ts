@@ -2,8 +2,9 @@
 
 import { crc32 } from 'node:zlib';
 import { encodeShared } from '../../../base/codec.ts';
-import { isAvailable } from '../../peers/features.ts';
-import { type Commands, commandsCodec, type WriteId } from '../../shared/formats/ledger-entries.ts';
+import { isAvailable } from '../../peers/index.ts';
+import type { Commands, WriteId } from '../../shared/index.ts';
+import { commandsCodec } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { keyPrefix, ownerOf } from '../state/ledger.ts';
 import { jsonTail } from './json-tail.ts';

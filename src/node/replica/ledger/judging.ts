@@ -1,14 +1,8 @@
 // The leader decides what it appends for a request: the request itself, or an entry without effect. It judges by the applied ledger, so a request waits while the log may hold an entry about the same session or ticket that is not applied yet.
 
-import { checkUpgraded } from '../../peers/features.ts';
-import {
-  bytesOfCommands,
-  type Expiry,
-  type LedgerEntry,
-  type LedgerRequest,
-  noCommands,
-  type WriteId,
-} from '../../shared/formats/ledger-entries.ts';
+import { checkUpgraded } from '../../peers/index.ts';
+import type { Expiry, LedgerEntry, LedgerRequest, WriteId } from '../../shared/index.ts';
+import { bytesOfCommands, noCommands } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import {
   clientPrefix,

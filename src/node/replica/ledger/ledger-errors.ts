@@ -2,7 +2,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Decision } from '../../shared/formats/ledger-entries.ts';
+import type { Decision } from '../../shared/index.ts';
 
 export function sessionExpired(partitionId: PartitionId, reason: string): KommanderError {
   return new KommanderError(

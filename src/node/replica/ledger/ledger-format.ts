@@ -16,9 +16,9 @@ import {
   commandsCodec,
   commandsMax,
   decisions,
+  packedResult,
   writeIdCodec,
-} from '../../shared/formats/ledger-entries.ts';
-import { packedResult } from '../../shared/formats/results.ts';
+} from '../../shared/index.ts';
 import {
   type EntryPlace,
   type Ledger,

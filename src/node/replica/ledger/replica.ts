@@ -6,16 +6,15 @@ import { nextTurn } from '../../../base/sleep.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
-import { noteLedgerUsed } from '../../peers/releases.ts';
-import type { LedgerEntry } from '../../shared/formats/ledger-entries.ts';
-import { payloadTimestamp } from '../../shared/formats/payload.ts';
-import { packResult } from '../../shared/formats/results.ts';
+import { noteLedgerUsed } from '../../peers/index.ts';
+import type { LedgerEntry, SnapshotDescriptor } from '../../shared/index.ts';
 import {
   ledgerPart,
+  packResult,
   partOf,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { storedData } from '../../shared/state-stream.ts';
+  payloadTimestamp,
+  storedData,
+} from '../../shared/index.ts';
 import { damagedBase, openStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';

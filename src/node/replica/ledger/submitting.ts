@@ -1,10 +1,13 @@
 // Submits a request to the ledger through this node's replica.
 
-import type { CommitResult } from '../../shared/api/calls.ts';
-import type { Expiry, LedgerRequest } from '../../shared/formats/ledger-entries.ts';
-import type { OutgoingPayload } from '../../shared/formats/payload.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
-import { waited } from '../../shared/wait.ts';
+import type {
+  CommitResult,
+  Expiry,
+  LedgerRequest,
+  OutgoingPayload,
+  WaitLimits,
+} from '../../shared/index.ts';
+import { waited } from '../../shared/index.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

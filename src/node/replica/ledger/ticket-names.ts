@@ -2,7 +2,7 @@
 
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
+import { badArgument } from '../../shared/index.ts';
 import type { EntryPlace } from '../state/ledger.ts';
 
 /** The timestamp sets the name apart from that of a ticket with the same index in a cluster that was restored from a backup. */

@@ -10,7 +10,7 @@ import { enqueueRestore } from '../snapshots/restoring.ts';
 import { noteBaseStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { StorageRequest } from '../state/storage/writer.ts';
+import type { StorageRequest } from '../state/writer.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 
 /** Called by the writer, in the order of the requests. */

@@ -2,7 +2,7 @@
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
-import { isUnheard } from '../../peers/contact.ts';
+import { isUnheard } from '../../peers/index.ts';
 import { noteLeaderPosition } from '../lag/lagging.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';

@@ -3,8 +3,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { reportUnreachable } from '../../../raft/raft.ts';
-import { failCalls } from '../../peers/calls.ts';
-import { noteDisconnected } from '../../peers/contact.ts';
+import { failCalls, noteDisconnected } from '../../peers/index.ts';
 import { failForwardsTo } from '../proposals/forwarded.ts';
 import { endTransfers } from '../snapshots/receiving.ts';
 import type { Replicas } from '../state/context.ts';

@@ -7,8 +7,8 @@ import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
 import type { LogStorage } from '../../../raft/log.ts';
 import { storageReady } from '../../../raft/raft.ts';
 import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../../../raft/types.ts';
-import { ownReplicaId } from '../../peers/members.ts';
-import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
+import { ownReplicaId } from '../../peers/index.ts';
+import { gapsOf, originalIndex } from '../../shared/index.ts';
 import { machineFailed } from '../apply/machine-failed.ts';
 import { isCrowded, registerPartition } from '../replicas.ts';
 import { seeksLongerLog } from '../snapshots/longer-logs.ts';
@@ -20,7 +20,7 @@ import { openPartition, type Partition, snapshotOf } from '../state/partition.ts
 import { guard, markDirty } from '../turns.ts';
 
 /** Opens a partition of the store. @throws INVALID_OPTION, and what the option `stateMachine` throws */
-export function openStored(replicas: Replicas, stored: StoredPartition): Partition {
+export function openStoredPartition(replicas: Replicas, stored: StoredPartition): Partition {
   const partition = openOne(replicas, stored, replicas.owner.machineFor(stored.partitionId));
   registerPartition(replicas, partition);
   return partition;
@@ -29,7 +29,7 @@ export function openStored(replicas: Replicas, stored: StoredPartition): Partiti
 /** Opens a new partition. If the application gives no state machine, only this replica stops. */
 export function openAdded(replicas: Replicas, stored: StoredPartition): Partition {
   try {
-    return openStored(replicas, stored);
+    return openStoredPartition(replicas, stored);
   } catch (cause) {
     const partition = openOne(replicas, stored, undefined);
     registerPartition(replicas, partition);

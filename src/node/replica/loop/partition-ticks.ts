@@ -1,7 +1,7 @@
 // What a tick does for the partitions. A tick visits only the watched partitions. Whatever touches a partition makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
-import { nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/index.ts';
 import { cannotStore, needsSurvey } from '../lag/lagging.ts';
 import { repeatHandOver } from '../leadership/handing-over.ts';
 import { expireLeaderWaits } from '../leadership/leadership.ts';

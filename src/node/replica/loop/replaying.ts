@@ -4,7 +4,8 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
-import { isBorrowed, type SnapshotDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
+import { isBorrowed } from '../../shared/index.ts';
 import { holdApplying } from '../apply/stages.ts';
 import { isCrowded } from '../replicas.ts';
 import { restoreBase } from '../snapshots/restoring.ts';

@@ -4,7 +4,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { type PeerMessage, Role } from '../../../raft/types.ts';
-import type { Shared } from '../../shared/context.ts';
+import type { Shared } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**

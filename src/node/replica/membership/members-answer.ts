@@ -12,9 +12,9 @@ import {
   type ReplicaId,
   Role,
 } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/members.ts';
-import type { ReadResult } from '../../shared/api/node.ts';
-import { Wait, type WaitLimits } from '../../shared/wait.ts';
+import { nodesOf } from '../../peers/index.ts';
+import type { ReadResult, WaitLimits } from '../../shared/index.ts';
+import { Wait } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';

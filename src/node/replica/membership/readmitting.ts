@@ -3,8 +3,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
 import { type ConfState, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/members.ts';
-import { isConnected } from '../../peers/table.ts';
+import { isConnected, nodesOf } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';

@@ -7,11 +7,10 @@ import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
-import { connectedIds, isConnected } from '../../peers/table.ts';
-import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
-import { limitsIn } from '../../shared/call-options.ts';
-import { fullnessOf, usesOf } from '../../shared/memory/limits.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, connectedIds, isConnected, takesCalls } from '../../peers/index.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
+import { fullnessOf, limitsIn, usesOf } from '../../shared/index.ts';
 
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';

@@ -1,8 +1,8 @@
 // How large the states of a node's replicas are, as their machines tell or their snapshots show.
 
 import type { MemoryUse, StateMachine } from '../../../ports/state-machine.ts';
-import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
-import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { MemoryStatus, StateSize } from '../../shared/index.ts';
+import { machinePart, partOf } from '../../shared/index.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isRunning, type Partition } from '../state/partition.ts';

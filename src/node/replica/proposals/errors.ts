@@ -6,7 +6,7 @@ import { messageOf } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/members.ts';
+import { nodesOf } from '../../peers/index.ts';
 import { noLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';

@@ -9,14 +9,15 @@ import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { limitsIn } from '../../shared/call-options.ts';
-import { decodeLedgerRequest, type LedgerRequest } from '../../shared/formats/ledger-entries.ts';
+import type { LedgerRequest, OutgoingPayload } from '../../shared/index.ts';
 import {
-  type OutgoingPayload,
+  decodeLedgerRequest,
+  isReserved,
+  limitsIn,
   outgoingPayloadFrom,
+  systemTypes,
   typeText,
-} from '../../shared/formats/payload.ts';
-import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
+} from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { answerAsLeader, decodeMembersRequest } from '../membership/members-answer.ts';
 import type { Replicas } from '../state/context.ts';

@@ -3,8 +3,7 @@
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
-import { encodePayload } from '../../shared/formats/payload.ts';
-import { takeRequestId } from '../../shared/lifecycle.ts';
+import { encodePayload, takeRequestId } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Forwarded, PeerOrigin, Proposal } from '../state/proposals.ts';

@@ -8,9 +8,8 @@ import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../../raft/types.ts';
-import type { CommitResult } from '../../shared/api/node.ts';
-import { nowMs } from '../../shared/context.ts';
-import { type OutgoingPayload, payloadTimestamp } from '../../shared/formats/payload.ts';
+import type { CommitResult, OutgoingPayload } from '../../shared/index.ts';
+import { nowMs, payloadTimestamp } from '../../shared/index.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';

@@ -2,7 +2,7 @@
 
 import { layOutRun, recordBytes, runHeaderBytes } from '../../../ports/run.ts';
 import type { ProposedEntry } from '../../../raft/types.ts';
-import { OutgoingPayload, payloadHeadBytes } from '../../shared/formats/payload.ts';
+import { OutgoingPayload, payloadHeadBytes } from '../../shared/index.ts';
 
 const blockBytes = 65_536;
 const noBlock = new Uint8Array(0);

@@ -1,7 +1,6 @@
 // A write of a caller whose arguments are checked (`calls/arguments.ts`), before it becomes a proposal.
 
-import type { OutgoingPayload } from '../../shared/formats/payload.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
+import type { OutgoingPayload, WaitLimits } from '../../shared/index.ts';
 
 /** A checked write. Its data is copied, so it can be submitted again. */
 export interface Write extends WaitLimits {

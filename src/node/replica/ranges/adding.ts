@@ -2,8 +2,8 @@
 
 import type { FirstReplicas } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { ownReplicaId } from '../../peers/members.ts';
-import { gapsOf, storedIndex } from '../../shared/formats/gaps.ts';
+import { ownReplicaId } from '../../peers/index.ts';
+import { gapsOf, storedIndex } from '../../shared/index.ts';
 import { holdApplying } from '../apply/stages.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import type { Replicas } from '../state/context.ts';

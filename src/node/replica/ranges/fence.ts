@@ -10,10 +10,14 @@ import { isJoint } from '../../../raft/membership.ts';
 import { propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import { type Entry, EntryKind } from '../../../raft/types.ts';
-import { isAvailable } from '../../peers/features.ts';
-import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
-import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
-import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
+import { isAvailable } from '../../peers/index.ts';
+import {
+  decodePayload,
+  isBorrowed,
+  isSystemType,
+  OutgoingPayload,
+  systemTypes,
+} from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableSeal } from './in-memory.ts';

@@ -1,7 +1,7 @@
 // A replica may take a range from the memory of another replica, and serve the range before it has stored that state. Until then its base is borrowed: a restart makes the state again from the log of the source (docs/internals/splits-and-merges.md#in-memory).
 
-import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
-import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
+import type { RangeState } from '../../shared/index.ts';
+import { isBorrowed } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -3,8 +3,7 @@
 import { assert, must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
-import { storedData } from '../../shared/state-stream.ts';
+import { machinePart, partOf, storedData } from '../../shared/index.ts';
 import { mergeLedger, storedLedger } from '../ledger/replica.ts';
 import { damagedBase, endSnapshotHold, holdSnapshot, openStored } from '../snapshots/stored.ts';
 import { isRestoring } from '../state/apply.ts';

@@ -6,21 +6,19 @@ import { isRetired } from '../../../cluster/partition-map.ts';
 import { isMember } from '../../../raft/membership.ts';
 import { seedLog } from '../../../raft/raft.ts';
 import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../../raft/types.ts';
-import { isAvailable } from '../../peers/features.ts';
-import { backOff } from '../../peers/retry.ts';
-import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
+import { backOff, isAvailable } from '../../peers/index.ts';
+import type { SnapshotDescriptor, StateStream } from '../../shared/index.ts';
 import {
   borrowedPart,
+  closeStateStream,
   encodeDescriptor,
   isBorrowed,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import {
-  closeStateStream,
+  isHostStopped,
+  nowMs,
   openStateStream,
-  type StateStream,
+  retryAtMs,
   StateStreamError,
-} from '../../shared/state-stream.ts';
+} from '../../shared/index.ts';
 import { machineFailed } from '../apply/machine-failed.ts';
 import { holdApplying } from '../apply/stages.ts';
 import { ledgerAfterSplit, ledgerBytes, splitLedger } from '../ledger/replica.ts';

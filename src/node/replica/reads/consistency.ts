@@ -3,10 +3,7 @@
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { limitsIn } from '../../shared/call-options.ts';
-import { ageMs } from '../../shared/time/moments.ts';
-import { Wait } from '../../shared/wait.ts';
+import { ageMs, badArgument, limitsIn, Wait } from '../../shared/index.ts';
 import { readFloor } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -4,9 +4,8 @@
 import { record, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { PeerMessage, ReplicaId, Term } from '../../../raft/types.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { nowMs } from '../../shared/context.ts';
-import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { Topic } from '../../peers/index.ts';
+import { encodeNumber, metaKeys, nowMs } from '../../shared/index.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -2,11 +2,11 @@
 
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import { hasContact } from '../../peers/contact.ts';
-import { usualCheckpoint } from '../../shared/options.ts';
+import { hasContact } from '../../peers/index.ts';
+import { usualCheckpoint } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { CatchUp } from '../state/snapshots/snapshots.ts';
+import type { CatchUp } from '../state/snapshots.ts';
 import { lastSnapshotBytes } from './stored.ts';
 
 /** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */

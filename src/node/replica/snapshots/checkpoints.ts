@@ -5,9 +5,8 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { entryBytesOf } from '../../../raft/log.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
-import type { CommitResult } from '../../shared/api/node.ts';
-import { nowMs, retryAtMs } from '../../shared/context.ts';
-import { Wait } from '../../shared/wait.ts';
+import type { CommitResult } from '../../shared/index.ts';
+import { nowMs, retryAtMs, Wait } from '../../shared/index.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -3,16 +3,16 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { callPeer } from '../../peers/calls.ts';
-import { limitsOf } from '../../shared/call-options.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { callPeer } from '../../peers/index.ts';
+import type { WaitLimits } from '../../shared/index.ts';
+import { limitsOf, waited } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import { pageTopic } from '../feed/serving.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { LogSearch } from '../state/snapshots/snapshots.ts';
+import type { LogSearch } from '../state/snapshots.ts';
 
 /** Election timeouts that the leader waits for the answers of the voters, and again for each transfer of the leadership. */
 const waitElections = 2;

@@ -1,7 +1,7 @@
 // Reads the pieces of a snapshot for sending, into reusable buffers.
 
 import { readMarginBytes, type SnapshotReader } from '../../../ports/snapshot-store.ts';
-import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { pieceBytesMax } from '../../shared/index.ts';
 
 /** Bytes sent to one peer and not yet acknowledged. */
 export const peerWindowBytes = 1_048_576;

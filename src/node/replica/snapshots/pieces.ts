@@ -11,12 +11,10 @@ import {
   type SnapshotIdentity,
 } from '../../../ports/transport.ts';
 import type { Snapshot } from '../../../raft/types.ts';
-import { nowMs } from '../../shared/context.ts';
-import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
-import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { descriptorOf, nowMs, pieceBytesMax, storedName } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Transfer } from '../state/snapshots/transfers.ts';
+import type { Transfer } from '../state/transfers.ts';
 import type { ReadPiece } from './piece-buffers.ts';
 import { giveBack, readPiece } from './piece-buffers.ts';
 import {

@@ -10,21 +10,23 @@ import type { SnapshotFacts, SnapshotWriter } from '../../../ports/snapshot-stor
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
-import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
+  isHostStopped,
+  mergeTimestamp,
+  nowMs,
+  pieceBytesMax,
   receivedName,
   receivedPlace,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { pieceBytesMax } from '../../shared/state-stream.ts';
-import { mergeTimestamp } from '../../shared/time/stamping.ts';
+  retryAtMs,
+} from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotReceive } from '../state/snapshots/snapshots.ts';
+import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';

@@ -1,12 +1,8 @@
 // Replaces the state of a replica by a copy from another replica, for a rebuild. The log, the term and the vote stay.
 
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import {
-  encodeDescriptor,
-  rebuiltName,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { takeRequestId } from '../../shared/lifecycle.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
+import { encodeDescriptor, rebuiltName, takeRequestId } from '../../shared/index.ts';
 import { restoreApplied } from '../apply/applier.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';

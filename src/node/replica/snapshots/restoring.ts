@@ -2,18 +2,18 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { Snapshot } from '../../../raft/types.ts';
-import { originalIndex } from '../../shared/formats/gaps.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
 import {
   descriptorOf,
   isBorrowed,
   isRebuiltName,
   machinePart,
+  originalIndex,
   partOf,
   receivedPlace,
-  type SnapshotDescriptor,
+  storedData,
   storedName,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { storedData } from '../../shared/state-stream.ts';
+} from '../../shared/index.ts';
 import { enqueueUnit, noteMachineAt } from '../apply/units.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';

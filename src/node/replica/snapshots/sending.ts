@@ -12,11 +12,11 @@ import {
 } from '../../../ports/transport.ts';
 import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
-import { isConnected } from '../../peers/table.ts';
-import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { isConnected } from '../../peers/index.ts';
+import { pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotSend } from '../state/snapshots/transfers.ts';
+import type { SnapshotSend } from '../state/transfers.ts';
 import { guard, markDirty } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import {

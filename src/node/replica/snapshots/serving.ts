@@ -2,11 +2,10 @@
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
-import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
-import { pieceBytesMax } from '../../shared/state-stream.ts';
+import { descriptorOf, pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotServe } from '../state/snapshots/transfers.ts';
+import type { SnapshotServe } from '../state/transfers.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import {
   beginTransfer,

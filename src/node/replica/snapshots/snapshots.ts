@@ -9,19 +9,18 @@ import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
-import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
-import {
-  encodeDescriptor,
-  ownName,
-  type SnapshotDescriptor,
-  storedName,
-} from '../../shared/formats/snapshot-descriptor.ts';
+import type { SnapshotDescriptor, StateStream } from '../../shared/index.ts';
 import {
   closeStateStream,
+  encodeDescriptor,
+  isHostStopped,
+  nowMs,
   openStateStream,
-  type StateStream,
+  ownName,
+  retryAtMs,
   StateStreamError,
-} from '../../shared/state-stream.ts';
+  storedName,
+} from '../../shared/index.ts';
 import { machineFailed } from '../apply/machine-failed.ts';
 import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
@@ -29,7 +28,7 @@ import { ledgerBytes } from '../ledger/replica.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { SnapshotWait } from '../state/snapshots/snapshots.ts';
+import type { SnapshotWait } from '../state/snapshots.ts';
 import { enqueueBase } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
 import { allowCompaction } from './retention.ts';

@@ -5,13 +5,8 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { LogBase, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import {
-  descriptorOf,
-  type NamedSnapshot,
-  receivedPlace,
-  type SnapshotDescriptor,
-  storedName,
-} from '../../shared/formats/snapshot-descriptor.ts';
+import type { NamedSnapshot, SnapshotDescriptor } from '../../shared/index.ts';
+import { descriptorOf, receivedPlace, storedName } from '../../shared/index.ts';
 import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';

@@ -1,13 +1,8 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
 import { nextTurn } from '../../../base/sleep.ts';
-import {
-  ledgerPart,
-  machinePart,
-  type NamedSnapshot,
-  type SnapshotPart,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import { appendAll, type StateStream, slicingSink } from '../../shared/state-stream.ts';
+import type { NamedSnapshot, SnapshotPart, StateStream } from '../../shared/index.ts';
+import { appendAll, ledgerPart, machinePart, slicingSink } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { takingTurns } from '../turns.ts';
 import { discarded } from './stored.ts';

@@ -2,7 +2,7 @@
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Verdict } from '../../shared/api/comparison.ts';
+import type { Verdict } from '../../shared/index.ts';
 import type { Pause } from './apply.ts';
 
 /** What a replica answers when it is asked for a digest or an outline. */

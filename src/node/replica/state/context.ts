@@ -5,8 +5,9 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
 import type { Entry } from '../../../raft/types.ts';
-import type { Peers } from '../../peers/context.ts';
-import { nowMs, type Shared } from '../../shared/context.ts';
+import type { Peers } from '../../peers/index.ts';
+import type { Shared } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { Stall } from './leadership.ts';
@@ -16,16 +17,16 @@ import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import type { Partition } from './partition.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import { newPacing, type Pacing } from './ticks/pacing.ts';
+import type { NodeQuiet } from './ticks/quiet.ts';
 import {
   type CheckpointSchedule,
   type NodeSnapshots,
   newCheckpointSchedule,
   newNodeSnapshots,
-} from './snapshots/transfers.ts';
-import { newStorageWriter, type StorageRequest, type StorageWriter } from './storage/writer.ts';
-import { newPacing, type Pacing } from './ticks/pacing.ts';
-import type { NodeQuiet } from './ticks/quiet.ts';
+} from './transfers.ts';
 import { newTurns, type Turns } from './turns.ts';
+import { newStorageWriter, type StorageRequest, type StorageWriter } from './writer.ts';
 
 /** All that the replicas ask of the layers above them. */
 export interface ReplicaOwner {

@@ -1,7 +1,7 @@
 // The state that a partition keeps for its leader.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import { Waits } from '../../shared/wait.ts';
+import { Waits } from '../../shared/index.ts';
 
 export interface Leadership {
   /** Callers that wait for the given leader, or for any (undefined). */

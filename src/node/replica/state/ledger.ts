@@ -6,13 +6,7 @@ import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import type {
-  Commands,
-  Decision,
-  TicketTerms,
-  WriteId,
-} from '../../shared/formats/ledger-entries.ts';
-import type { PackedResult } from '../../shared/formats/results.ts';
+import type { Commands, Decision, PackedResult, TicketTerms, WriteId } from '../../shared/index.ts';
 import type { Applying } from './apply.ts';
 
 /** The position of an entry. After a split or merge, it may be in the log of another partition. */

@@ -4,7 +4,7 @@ import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { MembershipResult } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import { Waits } from '../../shared/wait.ts';
+import { Waits } from '../../shared/index.ts';
 
 /** What the leader has told a replica that will never get the entry of its removal. */
 export interface MissedRemoval {

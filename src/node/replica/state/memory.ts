@@ -4,7 +4,7 @@ import type { MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts'
 import type { MemoryUse } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
 import type { Partition } from './partition.ts';
 
 /** A node for whose sake writes are refused. */

@@ -16,13 +16,8 @@ import {
   type ReplicaId,
   type Snapshot,
 } from '../../../raft/types.ts';
-import type { Gaps } from '../../shared/formats/gaps.ts';
-import {
-  machinePart,
-  partOf,
-  type SnapshotDescriptor,
-} from '../../shared/formats/snapshot-descriptor.ts';
-import type { NodeSettings } from '../../shared/options.ts';
+import type { Gaps, NodeSettings, SnapshotDescriptor } from '../../shared/index.ts';
+import { machinePart, partOf } from '../../shared/index.ts';
 import { type Applying, newApplying } from './apply.ts';
 import type { Feeding } from './feed.ts';
 import { type Lag, newLag } from './lag.ts';
@@ -40,8 +35,8 @@ import {
   newSnapshots,
   type Retention,
   type Snapshots,
-} from './snapshots/snapshots.ts';
-import type { PartitionStorage } from './storage/queue.ts';
+} from './snapshots.ts';
+import type { PartitionStorage } from './storage.ts';
 import type { Pace } from './ticks/pacing.ts';
 import { newQuiet, type Quiet } from './ticks/quiet.ts';
 

@@ -6,11 +6,8 @@ import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { MembershipResult } from '../../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import type { CommitResult } from '../../shared/api/node.ts';
-import type { Expiry, LedgerRequest } from '../../shared/formats/ledger-entries.ts';
-import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
-import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
-import type { Wait } from '../../shared/wait.ts';
+import type { CommitResult, Expiry, LedgerRequest, Wait } from '../../shared/index.ts';
+import { isReserved, OutgoingPayload, systemTypes, typeBytes } from '../../shared/index.ts';
 
 /**
  * Who gets the answer: a caller on this node, for a write or a membership change, or the node that forwarded it. With

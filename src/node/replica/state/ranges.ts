@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { AppendEntries, LogIndex, Term } from '../../../raft/types.ts';
-import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
+import type { RangeState } from '../../shared/index.ts';
 
 export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isEmptied: false };
 

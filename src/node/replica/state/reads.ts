@@ -2,10 +2,8 @@
 
 import type { Clock } from '../../../ports/clock.ts';
 import type { ConfState, LogIndex, Term } from '../../../raft/types.ts';
-import type { ReadResult } from '../../shared/api/calls.ts';
-import { decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
-import type { Moment } from '../../shared/time/moments.ts';
-import { type Wait, Waits } from '../../shared/wait.ts';
+import type { Moment, ReadResult, Wait } from '../../shared/index.ts';
+import { decodeNumber, metaKeys, Waits } from '../../shared/index.ts';
 
 /** Reads that are answered together, once `index` is applied on this node. */
 export interface ReadRound {

@@ -6,10 +6,10 @@ import type { PartitionId, PartitionWrite } from '../../../ports/wal.ts';
 import type { StorageAppend } from '../../../raft/ready.ts';
 import type { HardState } from '../../../raft/types.ts';
 import { payloadBytesOf } from '../../../raft/types.ts';
-import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import { descriptorOf, storedName } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { StorageRequest } from '../state/storage/writer.ts';
+import type { StorageRequest } from '../state/writer.ts';
 import { markDirty } from '../turns.ts';
 
 /** Limit of a partition's queue, in multiples of what a leader may have in flight. This leaves room for a few changes of leader. */

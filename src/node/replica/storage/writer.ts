@@ -6,13 +6,11 @@
 import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { PartitionWrite } from '../../../ports/wal.ts';
-import { nowMs } from '../../shared/context.ts';
-import { noteDuration } from '../../shared/telemetry/probes.ts';
-import { noteMarkStored, writeMark } from '../../shared/time/marks.ts';
+import { noteDuration, noteMarkStored, nowMs, writeMark } from '../../shared/index.ts';
 import { handOverAll } from '../leadership/giving-up.ts';
 import type { Replicas } from '../state/context.ts';
-import type { StorageWriter, WriterStage } from '../state/storage/writer.ts';
-import { noRequests } from '../state/storage/writer.ts';
+import type { StorageWriter, WriterStage } from '../state/writer.ts';
+import { noRequests } from '../state/writer.ts';
 import { expectTurn } from '../turns.ts';
 import { dequeue, isDiskFull, isWriterBusy, partitionWrite } from './queue.ts';
 

@@ -5,8 +5,7 @@ import { type Codec, decode, encode, list, optional, record, whole } from '../..
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
 import { type Raft, reportSilent, reportUnreachable } from '../../../raft/raft.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { takesCalls } from '../../peers/calls.ts';
-import { isTakingPart } from '../../peers/table.ts';
+import { isTakingPart, takesCalls } from '../../peers/index.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import {

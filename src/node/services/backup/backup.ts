@@ -7,17 +7,17 @@ import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import { encodeSystemState } from '../../../cluster/system-state.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { isHostStopped } from '../../shared/context.ts';
+import type { BackupPartition } from '../../shared/index.ts';
 import {
-  type BackupPartition,
   backupFileName,
+  clusterIdOf,
   encodeManifest,
   FrameKind,
   frameOf,
-} from '../../shared/formats/backup.ts';
-import { gapsOf } from '../../shared/formats/gaps.ts';
-import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
-import { machinePart } from '../../shared/formats/snapshot-descriptor.ts';
+  gapsOf,
+  isHostStopped,
+  machinePart,
+} from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';

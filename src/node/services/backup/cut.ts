@@ -5,11 +5,9 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { refreshMap } from '../../control/map/committing.ts';
-import { earlierMember } from '../../peers/features.ts';
-import { backOff, retry, retryOn } from '../../peers/retry.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { hasReplica } from '../../replica/state/partition.ts';
+import { refreshMap } from '../../control/index.ts';
+import { backOff, earlierMember, retry, retryOn } from '../../peers/index.ts';
+import { hasReplica, partitionOf } from '../../replica/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import {
   type BackupWork,

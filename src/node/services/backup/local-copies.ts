@@ -7,21 +7,28 @@ import { encodeRuns } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { LogIndex, Snapshot } from '../../../raft/types.ts';
-import { backOff } from '../../peers/retry.ts';
-import { readHere } from '../../replica/calls/requests.ts';
-import { partitionMoved } from '../../replica/proposals/errors.ts';
-import { isAtVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { holdLog } from '../../replica/snapshots/retention.ts';
-import { submitSnapshotWait } from '../../replica/snapshots/snapshots.ts';
-import { endSnapshotHold, openStored } from '../../replica/snapshots/stored.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import { firstRangeState } from '../../replica/state/ranges.ts';
-import type { ReadResult } from '../../shared/api/node.ts';
-import { checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { decodeDescriptor, type NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
-import { pieceBytesMax, storedData } from '../../shared/state-stream.ts';
-import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { backOff } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  endSnapshotHold,
+  firstRangeState,
+  holdLog,
+  isAtVersion,
+  openStored,
+  partitionMoved,
+  partitionOf,
+  readHere,
+  submitSnapshotWait,
+} from '../../replica/index.ts';
+import type { NamedSnapshot, ReadResult, WaitLimits } from '../../shared/index.ts';
+import {
+  checkOpen,
+  decodeDescriptor,
+  limitsOf,
+  pieceBytesMax,
+  storedData,
+  waited,
+} from '../../shared/index.ts';
 import type { CopyPiece, HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 

@@ -15,15 +15,12 @@ import {
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { roundTripLimits } from '../../control/operation.ts';
-import { callPeer, type PeerCall, type Topic } from '../../peers/calls.ts';
-import { poll, retry, retryOn, throwWithoutEffect } from '../../peers/retry.ts';
-import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { ReadResult } from '../../shared/api/node.ts';
-import { limitsOf } from '../../shared/call-options.ts';
-import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
-import { takeRequestId } from '../../shared/lifecycle.ts';
+import { roundTripLimits } from '../../control/index.ts';
+import type { PeerCall, Topic } from '../../peers/index.ts';
+import { callPeer, poll, retry, retryOn, throwWithoutEffect } from '../../peers/index.ts';
+import { callLeader, ledPartition, partitionOf } from '../../replica/index.ts';
+import type { ReadResult, SnapshotPart } from '../../shared/index.ts';
+import { limitsOf, takeRequestId } from '../../shared/index.ts';
 import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import {

@@ -7,24 +7,34 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
-import { retry, whenMoved } from '../../peers/retry.ts';
-import { checkServing, notOffered } from '../../replica/calls/requests.ts';
-import { replicaNodes } from '../../replica/comparison/verdicts.ts';
-import { handLeadershipOver } from '../../replica/leadership/handing-over.ts';
-import { addPause, cancelPause } from '../../replica/pauses.ts';
-import { submitProposal } from '../../replica/proposals/proposals.ts';
-import { isNeededBySplit } from '../../replica/ranges/in-memory.ts';
-import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import { type CopiedState, replaceState, storeCopy } from '../../replica/snapshots/replacing.ts';
-import { endSnapshotHold } from '../../replica/snapshots/stored.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import { checkpointProposal } from '../../replica/state/proposals.ts';
-import type { CommitResult } from '../../shared/api/calls.ts';
-import type { Comparison, RebuildOptions } from '../../shared/api/comparison.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
-import { waited } from '../../shared/wait.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, isUnknownCall, retry, whenMoved } from '../../peers/index.ts';
+import type { CopiedState, Partition } from '../../replica/index.ts';
+import {
+  addPause,
+  cancelPause,
+  checkpointProposal,
+  checkServing,
+  endSnapshotHold,
+  handLeadershipOver,
+  isLeading,
+  isNeededBySplit,
+  notOffered,
+  partitionOf,
+  replaceState,
+  replicaNodes,
+  storeCopy,
+  submitProposal,
+} from '../../replica/index.ts';
+import type { CommitResult, Comparison, RebuildOptions } from '../../shared/index.ts';
+import {
+  badArgument,
+  checkedOptions,
+  checkOpen,
+  limitsOf,
+  restMs,
+  waited,
+} from '../../shared/index.ts';
 import { holdThere } from '../backup/remote-copies.ts';
 import type { Services } from '../state/context.ts';
 import { verifyOne } from './verifying.ts';

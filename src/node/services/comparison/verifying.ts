@@ -2,20 +2,18 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { isUnknownCall } from '../../peers/calls.ts';
-import { retry, retryOn } from '../../peers/retry.ts';
+import { isUnknownCall, retry, retryOn } from '../../peers/index.ts';
 import {
+  callLeader,
   compareTopic,
   earlierRelease,
   outcomes,
+  partitionOf,
   uncompared,
   verifyMsMax,
-} from '../../replica/comparison/comparing.ts';
-import { callLeader } from '../../replica/leadership/leader-calls.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
-import type { Comparison, Verification } from '../../shared/api/comparison.ts';
-import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
+} from '../../replica/index.ts';
+import type { Comparison, Verification, WaitOptions } from '../../shared/index.ts';
+import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 /** Partitions that are compared at a time. */

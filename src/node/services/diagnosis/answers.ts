@@ -5,11 +5,7 @@ import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type {
-  NodeReport,
-  PartitionExplanation,
-  ReplicaReport,
-} from '../../shared/api/diagnosis.ts';
+import type { NodeReport, PartitionExplanation, ReplicaReport } from '../../shared/index.ts';
 import { bestReplica, type Facts, leaderAmong, votersOf } from './facts.ts';
 
 export function explainPartition(facts: Facts, partitionId: PartitionId): PartitionExplanation {

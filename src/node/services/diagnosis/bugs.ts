@@ -1,9 +1,8 @@
 // Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of each partition.
 
 import type { ApplyBug } from '../../../typed/instance.ts';
-import { observeMassEvent } from '../../replica/mass-events.ts';
-import { nowMs } from '../../shared/context.ts';
-import { messageText } from '../../shared/wording.ts';
+import { observeMassEvent } from '../../replica/index.ts';
+import { messageText, nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 /** Every command may meet the same bug. So in one period, a partition logs at most `messagesMax` different bugs, each once. */

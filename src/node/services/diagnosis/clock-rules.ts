@@ -2,7 +2,7 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few, listed, timeText } from '../../../base/wording.ts';
-import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
+import type { Finding, NodeReport } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 
 export function clockFindings({ own, reports }: Facts): Finding[] {

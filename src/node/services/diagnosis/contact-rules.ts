@@ -4,9 +4,8 @@
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { findingCauses } from '../../shared/api/causes.ts';
-import type { ConnectionReport, Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import { expiredFinding, otherDirectoryFinding } from '../../shared/wording.ts';
+import type { ConnectionReport, Finding, NodeReport } from '../../shared/index.ts';
+import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
 

@@ -4,7 +4,7 @@ import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { NodeOverview, NodeReport, ReplicaReport } from '../../shared/api/diagnosis.ts';
+import type { NodeOverview, NodeReport, ReplicaReport } from '../../shared/index.ts';
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 

@@ -4,10 +4,10 @@ import { thresholds } from '../../../base/thresholds.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
-import { countSilence, hasContact } from '../../peers/contact.ts';
-import { isRestoring } from '../../replica/state/apply.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import { nowMs } from '../../shared/context.ts';
+import { countSilence, hasContact } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { hasReplica, isRestoring } from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited, Delay } from '../state/diagnosis.ts';
 

@@ -3,10 +3,9 @@
 import { invalidArgument } from '../../../base/errors.ts';
 import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { shownMember } from '../../control/gossip/roster.ts';
-import { readPeerClocks } from '../../peers/clocks.ts';
-import { checkedKey } from '../../replica/calls/arguments.ts';
-import { partitionOf } from '../../replica/replicas.ts';
+import { shownMember } from '../../control/index.ts';
+import { readPeerClocks } from '../../peers/index.ts';
+import { checkedKey, partitionOf } from '../../replica/index.ts';
 import type {
   DiagnosisMethods,
   ExplainOptions,
@@ -14,10 +13,8 @@ import type {
   NodeOverview,
   PartitionOverview,
   ReplicaReport,
-} from '../../shared/api/diagnosis.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { checkOpen } from '../../shared/call-options.ts';
-import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+} from '../../shared/index.ts';
+import { badArgument, checkOpen, clusterIdOf } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { collectFacts, ownFacts } from './collecting.ts';

@@ -3,17 +3,10 @@
 import { releaseVersion } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { hasContact } from '../../peers/contact.ts';
-import { otherDirectoryOf, otherMembers } from '../../peers/table.ts';
-import { isLeading } from '../../replica/replicas.ts';
-import { hasReplica } from '../../replica/state/partition.ts';
-import type {
-  ConnectionReport,
-  NodeReport,
-  RangeChangeReport,
-} from '../../shared/api/diagnosis.ts';
-import { nowMs } from '../../shared/context.ts';
-import { metersJson } from '../../shared/telemetry/meters.ts';
+import { hasContact, otherDirectoryOf, otherMembers } from '../../peers/index.ts';
+import { hasReplica, isLeading } from '../../replica/index.ts';
+import type { ConnectionReport, NodeReport, RangeChangeReport } from '../../shared/index.ts';
+import { metersJson, nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { errorReport } from './replica-report.ts';
 

@@ -3,8 +3,8 @@
 import { isNearlyFull, thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, listed, sizeText, timeText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import { expiredFinding, otherDirectoryFinding } from '../../shared/wording.ts';
+import type { Finding, NodeReport } from '../../shared/index.ts';
+import { expiredFinding, otherDirectoryFinding } from '../../shared/index.ts';
 import { memoryFinding } from './state-rules.ts';
 
 /** Why a node is refused or has failed. */

@@ -4,8 +4,7 @@
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { FindingCause } from '../../shared/api/causes.ts';
-import type { Finding, ReplicaReport } from '../../shared/api/diagnosis.ts';
+import type { Finding, FindingCause, ReplicaReport } from '../../shared/index.ts';
 import { logAnswer, logStep, missingVoters } from './answers.ts';
 import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
 

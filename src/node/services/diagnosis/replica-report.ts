@@ -3,14 +3,11 @@
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/members.ts';
-import { otherDirectoryOf } from '../../peers/table.ts';
-import { isLeading, leaderNode } from '../../replica/replicas.ts';
-import { logKeeper } from '../../replica/snapshots/retention.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { ReplicaReport } from '../../shared/api/diagnosis.ts';
-import { usualCheckpoint } from '../../shared/options.ts';
-import { messageText } from '../../shared/wording.ts';
+import { nodesOf, otherDirectoryOf } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
+import type { ReplicaReport } from '../../shared/index.ts';
+import { messageText, usualCheckpoint } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited } from '../state/diagnosis.ts';
 

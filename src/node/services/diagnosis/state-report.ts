@@ -13,13 +13,16 @@ import {
 } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { troubledReplicas, verdictFields } from '../../replica/comparison/verdicts.ts';
-import { stateSizes } from '../../replica/memory/state-sizes.ts';
-import type { Verdict } from '../../shared/api/comparison.ts';
-import type { BugReport, StateReport } from '../../shared/api/diagnosis.ts';
-import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
-import { nowMs } from '../../shared/context.ts';
+import type { Topic } from '../../peers/index.ts';
+import { stateSizes, troubledReplicas, verdictFields } from '../../replica/index.ts';
+import type {
+  BugReport,
+  MemoryStatus,
+  StateReport,
+  StateSize,
+  Verdict,
+} from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 /** Partitions in each list of a report. */

@@ -2,9 +2,13 @@
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import { durationText, few, listed, sizeText } from '../../../base/wording.ts';
-import type { Verdict } from '../../shared/api/comparison.ts';
-import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import type {
+  Finding,
+  MemoryLimit,
+  MemoryStatus,
+  NodeReport,
+  Verdict,
+} from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { about, partitionsText } from './partition-rules.ts';
 

@@ -14,17 +14,16 @@ import {
 } from '../../../base/codec.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { leaderNode } from '../../replica/replicas.ts';
-import { hasReplica } from '../../replica/state/partition.ts';
+import type { Topic } from '../../peers/index.ts';
+import { hasReplica, leaderNode } from '../../replica/index.ts';
 import type {
   ConnectionReport,
+  MetersJson,
   NodeReport,
   RangeChangeReport,
   ReplicaReport,
   StateReport,
-} from '../../shared/api/diagnosis.ts';
-import type { MetersJson } from '../../shared/api/metrics.ts';
+} from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';

@@ -5,21 +5,26 @@ import { assert } from '../../../base/assert.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { poll } from '../../peers/retry.ts';
-import { keysMoved, moveOf } from '../../replica/feed/moves.ts';
+import { poll } from '../../peers/index.ts';
 import {
   aheadEntriesMax,
   isFarAhead,
+  keysMoved,
+  moveOf,
   otherHistory,
+  stepIn,
   storedFrom,
-} from '../../replica/feed/positions.ts';
-import { stepIn } from '../../replica/ranges/fence.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/api/feed.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions } from '../../shared/call-options.ts';
-import { gapsOf, originalEntry, originalIndex } from '../../shared/formats/gaps.ts';
-import { applicationEntries } from '../../shared/formats/ledger-entries.ts';
-import { aborted } from '../../shared/wait.ts';
+} from '../../replica/index.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/index.ts';
+import {
+  aborted,
+  applicationEntries,
+  badArgument,
+  checkedOptions,
+  gapsOf,
+  originalEntry,
+  originalIndex,
+} from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';
 

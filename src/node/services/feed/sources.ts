@@ -6,30 +6,29 @@ import { isMerged, isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
-import { callPeer } from '../../peers/calls.ts';
-import { obstaclesOf, peerHas } from '../../peers/features.ts';
-import { backOff, poll } from '../../peers/retry.ts';
-import { connectedIds } from '../../peers/table.ts';
+import { backOff, callPeer, connectedIds, obstaclesOf, peerHas, poll } from '../../peers/index.ts';
+import type { PageAnswer, PageRequest, Partition } from '../../replica/index.ts';
 import {
   feedLimits,
-  type PageAnswer,
-  type PageRequest,
+  isLagging,
+  lowestHold,
+  noteShown,
   pageTopic,
+  partitionOf,
   servePage,
   storedPage,
   untilApplied,
   withLog,
-} from '../../replica/feed/serving.ts';
-import { noteShown } from '../../replica/lag/lagging.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { lowestHold } from '../../replica/snapshots/retention.ts';
-import { isLagging } from '../../replica/state/lag.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
-import { checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
-import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
-import { formingReason } from '../../shared/forming-reason.ts';
+} from '../../replica/index.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import {
+  checkOpen,
+  formingReason,
+  gapsOf,
+  limitsOf,
+  nowMs,
+  originalIndex,
+} from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 export interface Cursor {

@@ -1,9 +1,8 @@
 // Gives the rows of the table their present values. This work is done when somebody asks, never on the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Finding } from '../../shared/api/diagnosis.ts';
-import type { Metric } from '../../shared/api/metrics.ts';
-import { bucketBoundsMs } from '../../shared/telemetry/histogram.ts';
+import type { Finding, Metric } from '../../shared/index.ts';
+import { bucketBoundsMs } from '../../shared/index.ts';
 import { ownReport } from '../diagnosis/methods.ts';
 import type { Services } from '../state/context.ts';
 import { replicaTotals } from './replica-totals.ts';

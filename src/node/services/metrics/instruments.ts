@@ -3,8 +3,7 @@
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { DurationName, Metric, MetricPoint } from '../../shared/api/metrics.ts';
-import type { Instruments } from '../../shared/state/telemetry.ts';
+import type { DurationName, Instruments, Metric, MetricPoint } from '../../shared/index.ts';
 import { bucketBoundsSeconds } from './collecting.ts';
 import { metricTable } from './table.ts';
 

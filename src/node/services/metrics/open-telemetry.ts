@@ -3,8 +3,8 @@
 
 import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../../base/release.ts';
-import type { Metric } from '../../shared/api/metrics.ts';
-import { type Observed, writeTracer } from '../../shared/telemetry/write-spans.ts';
+import type { Metric, Observed } from '../../shared/index.ts';
+import { writeTracer } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { metricsOf } from './collecting.ts';
 import { openInstruments } from './instruments.ts';

@@ -1,9 +1,8 @@
 // Sums and maxima over the replicas of a node, in one pass. The totals stand in for series per partition, of which there would be too many.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import { isLeading, leaderNode } from '../../replica/replicas.ts';
-import { logKeeper } from '../../replica/snapshots/retention.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import type { Partition } from '../../replica/index.ts';
+import { hasReplica, isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
 import { lagOf } from '../diagnosis/facts.ts';
 import { confirmedIndex } from '../diagnosis/replica-report.ts';
 import type { Services } from '../state/context.ts';

@@ -3,10 +3,9 @@
 // one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
-import { troubledReplicas } from '../../replica/comparison/verdicts.ts';
-import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import type { CallCounts, DurationName, Metric } from '../../shared/api/metrics.ts';
-import { usesOf } from '../../shared/memory/limits.ts';
+import { troubledReplicas } from '../../replica/index.ts';
+import type { CallCounts, DurationName, Finding, Metric, NodeReport } from '../../shared/index.ts';
+import { usesOf } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 

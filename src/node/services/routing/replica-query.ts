@@ -4,14 +4,17 @@ import { block, record, whole } from '../../../base/codec.ts';
 import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { callPeer, type Topic } from '../../peers/calls.ts';
-import { checkedRead } from '../../replica/calls/arguments.ts';
-import { queryTopic } from '../../replica/calls/remote.ts';
-import { queryHere } from '../../replica/calls/requests.ts';
-import { routedVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { QueryOptions, RoutedAnswer } from '../../shared/api/routing.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer } from '../../peers/index.ts';
+import {
+  checkedRead,
+  partitionOf,
+  queryHere,
+  queryTopic,
+  routedVersion,
+} from '../../replica/index.ts';
+import type { QueryOptions, RoutedAnswer } from '../../shared/index.ts';
+import { badArgument } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 interface ReplicaQuery {

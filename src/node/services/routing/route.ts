@@ -4,37 +4,33 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { retry, whenMisrouted, whenMoved } from '../../peers/retry.ts';
+import { retry, whenMisrouted, whenMoved } from '../../peers/index.ts';
+import type {
+  Partition,
+  Replicas,
+  RoutedRead,
+  Write,
+  WriteArguments,
+} from '../../replica/index.ts';
 import {
   checkedKey,
   checkedRead,
   checkedWrite,
-  type WriteArguments,
-} from '../../replica/calls/arguments.ts';
-import {
+  checkRoom,
   isReadHere,
   isServedHere,
   isWrittenHere,
-  queryThere,
-  writeThere,
-} from '../../replica/calls/remote.ts';
-import {
+  partitionOf,
   queryHere,
-  type RoutedRead,
+  queryThere,
   readAndUse,
   routedRead,
+  routedVersion,
   writeHere,
-} from '../../replica/calls/requests.ts';
-import { checkRoom } from '../../replica/memory/admission.ts';
-import type { Write } from '../../replica/proposals/write.ts';
-import { routedVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { Replicas } from '../../replica/state/context.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { ReadOptions } from '../../shared/api/calls.ts';
-import type { Route, RoutedAnswer, RoutedCommit } from '../../shared/api/routing.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
-import { probed, writeProbe } from '../../shared/telemetry/probes.ts';
+  writeThere,
+} from '../../replica/index.ts';
+import type { ReadOptions, Route, RoutedAnswer, RoutedCommit } from '../../shared/index.ts';
+import { badArgument, probed, writeProbe } from '../../shared/index.ts';
 import { writeOnce } from '../sessions/sessions.ts';
 import type { Services } from '../state/context.ts';
 

@@ -16,12 +16,17 @@ import {
 } from '../../../typed/machine.ts';
 import { tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
-import { partitionMoved } from '../../replica/proposals/errors.ts';
-import type { CommitResult, ReadOptions, WriteOptions } from '../../shared/api/calls.ts';
-import type { KommanderNode } from '../../shared/api/node.ts';
-import type { Route } from '../../shared/api/routing.ts';
-import type { TypedPartition, TypedRoute } from '../../shared/api/typed.ts';
-import { badArgument } from '../../shared/bad-argument.ts';
+import { partitionMoved } from '../../replica/index.ts';
+import type {
+  CommitResult,
+  KommanderNode,
+  ReadOptions,
+  Route,
+  TypedPartition,
+  TypedRoute,
+  WriteOptions,
+} from '../../shared/index.ts';
+import { badArgument } from '../../shared/index.ts';
 
 /** What a typed handle needs of its node. It gets no host, because the host may be in another thread. */
 export interface Owner {

@@ -5,21 +5,22 @@ import { must } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { checkUpgraded, mayBecomeAvailable, peerHas } from '../../peers/features.ts';
-import { type RetryPolicy, retry } from '../../peers/retry.ts';
-import { askHere, askThere } from '../../replica/calls/ledger-calls.ts';
-import { isWrittenHere, mayWriteThere } from '../../replica/calls/remote.ts';
-import type { Attempt } from '../../replica/ledger/submitting.ts';
-import { partitionMoved, unledWrite } from '../../replica/proposals/errors.ts';
-import { routedVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { isInUse, type Outcome, type Receipt } from '../../replica/state/ledger.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { RoutedCommit } from '../../shared/api/routing.ts';
-import { nowMs } from '../../shared/context.ts';
-import { type LedgerRequest, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
-import { unpackResults } from '../../shared/formats/results.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
+import type { RetryPolicy } from '../../peers/index.ts';
+import { checkUpgraded, mayBecomeAvailable, peerHas, retry } from '../../peers/index.ts';
+import type { Attempt, Outcome, Partition, Receipt } from '../../replica/index.ts';
+import {
+  askHere,
+  askThere,
+  isInUse,
+  isWrittenHere,
+  mayWriteThere,
+  partitionMoved,
+  partitionOf,
+  routedVersion,
+  unledWrite,
+} from '../../replica/index.ts';
+import type { LedgerRequest, RoutedCommit, WaitLimits } from '../../shared/index.ts';
+import { ledgerPayload, nowMs, unpackResults } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
 /** Where a request goes. With a hash, each attempt goes to the partition that owns the hash then. Without one, it goes to the partition, as long as its range stays the same. */

@@ -3,21 +3,21 @@
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { ownReplicaId } from '../../peers/members.ts';
-import { graceMs } from '../../replica/ledger/expiry.ts';
-import { fingerprintOf, hasFingerprint } from '../../replica/ledger/fingerprint.ts';
-import { keyReused, sessionExpired } from '../../replica/ledger/ledger-errors.ts';
-import { dropped } from '../../replica/proposals/errors.ts';
-import type { Write } from '../../replica/proposals/write.ts';
-import { routedVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import { keyPrefix } from '../../replica/state/ledger.ts';
-import type { RoutedCommit } from '../../shared/api/routing.ts';
-import { nowMs } from '../../shared/context.ts';
-import type { LedgerRequest, WriteId } from '../../shared/formats/ledger-entries.ts';
-import { typeText } from '../../shared/formats/payload.ts';
-import type { Probe } from '../../shared/state/telemetry.ts';
-import { probed } from '../../shared/telemetry/probes.ts';
+import { ownReplicaId } from '../../peers/index.ts';
+import type { Write } from '../../replica/index.ts';
+import {
+  dropped,
+  fingerprintOf,
+  graceMs,
+  hasFingerprint,
+  keyPrefix,
+  keyReused,
+  partitionOf,
+  routedVersion,
+  sessionExpired,
+} from '../../replica/index.ts';
+import type { LedgerRequest, Probe, RoutedCommit, WriteId } from '../../shared/index.ts';
+import { nowMs, probed, typeText } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { OwnSession } from '../state/sessions.ts';
 import { commitOf, type Destination, Submission } from './retrying.ts';

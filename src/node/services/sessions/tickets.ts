@@ -2,25 +2,32 @@
 
 import { list, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/calls.ts';
-import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
-import { checkedRead } from '../../replica/calls/arguments.ts';
-import { type Addressed, addressed, isReadHere } from '../../replica/calls/remote.ts';
-import { readAndUse } from '../../replica/calls/requests.ts';
-import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { ticketDecided, unknownTicket } from '../../replica/ledger/ledger-errors.ts';
-import { tableSizeMax } from '../../replica/ledger/ledger-format.ts';
-import { homeOfTicket } from '../../replica/ledger/ticket-names.ts';
-import { routedVersion } from '../../replica/ranges/fence.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { Outcome, Receipt } from '../../replica/state/ledger.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
-import type { OpenTicket, TicketMethods } from '../../shared/api/tickets.ts';
-import { checkedOptions, limitsOf, restMs, retryingMs } from '../../shared/call-options.ts';
-import { noCommands } from '../../shared/formats/ledger-entries.ts';
-import { checkOptionNames } from '../../shared/unknown-options.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
+import type { Topic } from '../../peers/index.ts';
+import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/index.ts';
+import type { Addressed, Outcome, Partition, Receipt } from '../../replica/index.ts';
+import {
+  addressed,
+  callLeader,
+  checkedRead,
+  homeOfTicket,
+  isReadHere,
+  ledPartition,
+  partitionOf,
+  readAndUse,
+  routedVersion,
+  tableSizeMax,
+  ticketDecided,
+  unknownTicket,
+} from '../../replica/index.ts';
+import type { OpenTicket, TicketMethods, WaitLimits, WaitOptions } from '../../shared/index.ts';
+import {
+  checkedOptions,
+  checkOptionNames,
+  limitsOf,
+  noCommands,
+  restMs,
+  retryingMs,
+} from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { commitOf, Submission } from './retrying.ts';
 

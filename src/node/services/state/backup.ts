@@ -4,7 +4,7 @@ import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import type { BackupLog, BackupState } from '../../shared/formats/backup.ts';
+import type { BackupLog, BackupState } from '../../shared/index.ts';
 
 /** What the manifest says about a copy, apart from its file. */
 export type CopyFacts = {

@@ -1,10 +1,11 @@
 // What the methods of the public node work with.
 
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Control } from '../../control/state/context.ts';
-import type { Peers } from '../../peers/context.ts';
-import type { Replicas } from '../../replica/state/context.ts';
-import { nowMs, type Shared } from '../../shared/context.ts';
+import type { Control } from '../../control/index.ts';
+import type { Peers } from '../../peers/index.ts';
+import type { Replicas } from '../../replica/index.ts';
+import type { Shared } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import type { OwnSessions } from './sessions.ts';

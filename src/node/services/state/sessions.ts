@@ -1,6 +1,6 @@
 // The sessions that a node keeps for writes with `retry` whose callers name none.
 
-import type { Partition } from '../../replica/state/partition.ts';
+import type { Partition } from '../../replica/index.ts';
 
 export interface OwnSession {
   readonly session: string;

@@ -4,7 +4,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type VoterSets, voteResult } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
-import type { RestartVerdict } from '../../shared/api/upgrade.ts';
+import type { RestartVerdict } from '../../shared/index.ts';
 
 /** What a replica says about itself. */
 export interface ReplicaReport extends VoterSets {

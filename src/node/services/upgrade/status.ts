@@ -5,32 +5,31 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { findMembers } from '../../control/members/finding.ts';
-import { callPeer } from '../../peers/calls.ts';
-import { hasContact } from '../../peers/contact.ts';
+import { findMembers } from '../../control/index.ts';
 import {
+  callPeer,
   featureNames,
   features,
+  hasContact,
   isAvailable,
   neededGeneration,
+  noteLedgerUsed,
   obstaclesOf,
   peerLacks,
   releaseOf,
   usedFeatures,
-} from '../../peers/features.ts';
-import { noteLedgerUsed } from '../../peers/releases.ts';
-import { partitionOf } from '../../replica/replicas.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
+} from '../../peers/index.ts';
+import { partitionOf } from '../../replica/index.ts';
 import type {
   FeatureName,
   FeatureStatus,
   NodeRelease,
   UpgradeStatus,
+  WaitLimits,
+  WaitOptions,
   WayBack,
-} from '../../shared/api/upgrade.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
+} from '../../shared/index.ts';
+import { checkedOptions, checkOpen, limitsOf, nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { type UpgradeReport, upgradeTopic } from './report.ts';
 import { type Group, judgeRestart, type Member } from './restart.ts';

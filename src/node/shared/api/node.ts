@@ -30,8 +30,6 @@ import type { TicketMethods } from './tickets.ts';
 import type { TypedPartition, TypedRoute } from './typed.ts';
 import type { UpgradeMethods } from './upgrade.ts';
 
-export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
-
 /** The result of a readmission. */
 export interface ReadmissionResult {
   readonly nodeId: NodeId;

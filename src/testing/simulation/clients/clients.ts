@@ -6,8 +6,9 @@
 import { type ErrorCode, isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { sleep } from '../../../base/sleep.ts';
-import type { CommitResult, KommanderNode, ProposalInput } from '../../../node/shared/api/node.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { CommitResult } from '../../../node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
+import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';

@@ -6,14 +6,10 @@ import type { Random } from '../../../base/random.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { hashOfKey, partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import { hasReplica } from '../../../node/replica/state/partition.ts';
-import type {
-  KommanderNode,
-  ProposalInput,
-  ReadOptions,
-  WaitOptions,
-} from '../../../node/shared/api/node.ts';
+import type { ReadOptions, WaitOptions } from '../../../node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { RoutedCommit } from '../../../node/shared/api/routing.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, type SimulatedAddress } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';

@@ -4,7 +4,8 @@
 import type { Random } from '../../../base/random.ts';
 import type { HashRange } from '../../../cluster/hash-ranges.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
-import type { KommanderNode, WaitOptions } from '../../../node/shared/api/node.ts';
+import type { WaitOptions } from '../../../node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { drawFactor, drawPlacement } from '../checks/placement.ts';
 import { anyOf, oneOf } from '../plan/options.ts';

@@ -1,7 +1,8 @@
 // What the rules of progress share: a write that every key-value partition takes, and calls inside a process.
 
 import { utf8Bytes } from '../../../../src/base/bytes.ts';
-import type { KommanderNode, WaitOptions } from '../../../../src/node/shared/api/node.ts';
+import type { WaitOptions } from '../../../../src/node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../../src/node/shared/api/node.ts';
 import type { RoutedCommit } from '../../../../src/node/shared/api/routing.ts';
 import { type ModelProcess, type ModelRun, within } from '../support/model.ts';
 import { expectFault } from '../support/recipe-model.ts';

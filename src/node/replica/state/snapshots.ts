@@ -1,17 +1,10 @@
 // The state that a partition keeps for snapshots, checkpoints and log retention.
 
-import { LazySet } from '../../../../base/lazy-collections.ts';
-import type { SnapshotWriter } from '../../../../ports/snapshot-store.ts';
-import type { NodeId, SnapshotIdentity } from '../../../../ports/transport.ts';
-import type {
-  InstallSnapshot,
-  LogIndex,
-  ReplicaId,
-  Snapshot,
-  Term,
-} from '../../../../raft/types.ts';
-import type { SnapshotDescriptor } from '../../../shared/formats/snapshot-descriptor.ts';
-import type { Wait } from '../../../shared/wait.ts';
+import { LazySet } from '../../../base/lazy-collections.ts';
+import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
+import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
+import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../../raft/types.ts';
+import type { SnapshotDescriptor, Wait } from '../../shared/index.ts';
 
 /** A backup that waits for a stored snapshot at `index` or later. */
 export interface SnapshotWait {

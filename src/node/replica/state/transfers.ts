@@ -1,12 +1,13 @@
 // The state that a node keeps for the snapshots of all its partitions: transfers, writes in progress and the
 // checkpoint schedule.
+// @owner replica/snapshots
 
-import type { Timer } from '../../../../ports/clock.ts';
-import type { SnapshotReader } from '../../../../ports/snapshot-store.ts';
-import type { NodeId, SnapshotIdentity } from '../../../../ports/transport.ts';
-import type { InstallSnapshot } from '../../../../raft/types.ts';
-import type { NamedSnapshot } from '../../../shared/formats/snapshot-descriptor.ts';
-import type { Partition } from '../partition.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
+import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
+import type { InstallSnapshot } from '../../../raft/types.ts';
+import type { NamedSnapshot } from '../../shared/index.ts';
+import type { Partition } from './partition.ts';
 import type { SnapshotReceive } from './snapshots.ts';
 
 /** A snapshot whose pieces go from this node to a peer. */

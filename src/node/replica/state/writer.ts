@@ -1,9 +1,10 @@
 // The storage requests of all partitions, and the state of the node's only writer.
+// @owner replica/storage
 
-import type { Timestamp } from '../../../../ports/clock.ts';
-import type { PartitionWrite } from '../../../../ports/wal.ts';
-import type { Message, Snapshot } from '../../../../raft/types.ts';
-import type { Partition } from '../partition.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { PartitionWrite } from '../../../ports/wal.ts';
+import type { Message, Snapshot } from '../../../raft/types.ts';
+import type { Partition } from './partition.ts';
 
 export interface StorageRequest {
   /** Payload bytes of its entries. */

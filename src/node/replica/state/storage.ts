@@ -1,7 +1,7 @@
 // The state that a partition keeps for its storage requests.
 
-import type { HardState, LogIndex } from '../../../../raft/types.ts';
-import type { SnapshotDescriptor } from '../../../shared/formats/snapshot-descriptor.ts';
+import type { HardState, LogIndex } from '../../../raft/types.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
 
 export interface PartitionStorage {
   /** The hard state with the last term and vote that were passed to the store. */

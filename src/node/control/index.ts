@@ -1,0 +1,38 @@
+// What `control` offers: forming and joining a cluster, changes of its members and partitions, and what the wiring drives.
+
+export { balanceMethods, tickBalance } from './balance/balancer.ts';
+export {
+  type Answer,
+  type DirectRequest,
+  decodeRequest,
+  encodeAnswer,
+} from './gossip/direct-requests.ts';
+export { connectMembers, noteDiscovered } from './gossip/endpoints.ts';
+export { checkJoinOption, lookUp } from './gossip/lookups.ts';
+export { handleGenesis, rejectForgetful } from './gossip/receiving.ts';
+export { hasLeft, shownMember } from './gossip/roster.ts';
+export { sendGossip } from './gossip/sending.ts';
+export { encodeStarts, nextStart, storedStarts } from './gossip/starts.ts';
+export { tickGossip } from './gossip/upkeep.ts';
+export { answerAsMember } from './joining/admitting.ts';
+export { type FirstState, firstStateOf, storedPartitions } from './joining/first-state.ts';
+export { findCluster } from './joining/joining.ts';
+export { answerAsNewcomer, type Newcomer, writeAcceptor } from './joining/newcomer.ts';
+export { tickOwnEntry } from './joining/own-entry.ts';
+export { followMap, refreshMap } from './map/committing.ts';
+export { findMembers } from './members/finding.ts';
+export {
+  partsOf,
+  readmissionOf,
+  readmissionPayload,
+  readmissionResult,
+} from './members/readmission.ts';
+export { roundTripLimits } from './operation.ts';
+export { partitionMethods } from './partitions/changing.ts';
+export { tickMap } from './partitions/upkeep.ts';
+export { setMembers } from './set-members.ts';
+export { type Control, newControl } from './state/context.ts';
+export { applySystemEntry, proposeGenesis, systemMachine } from './system-machine.ts';
+export { tickTime } from './time/agreement.ts';
+export { noteFrameTime } from './time/frames.ts';
+export { controlTopics } from './topics.ts';

@@ -1,0 +1,80 @@
+// What `peers` offers: the records of the other nodes, calls to them, retries, and the gate for features that need all nodes upgraded.
+
+export { connectPeer, noteAddress, noteEndpoint } from './addresses.ts';
+export { handleCall } from './answering.ts';
+export {
+  answerTopics,
+  callPeer,
+  expireCalls,
+  failCalls,
+  failUnsentCalls,
+  handleCallResponse,
+  isUnknownCall,
+  type PeerCall,
+  type Topic,
+  takesCalls,
+} from './calls.ts';
+export { clockTopic, readPeerClocks } from './clocks.ts';
+export {
+  countSilence,
+  hasContact,
+  isUnheard,
+  noteDisconnected,
+  noteHeard,
+  tryNoteConnected,
+} from './contact.ts';
+export { newPeers, type Peers } from './context.ts';
+export {
+  checkUpgraded,
+  earlierMember,
+  featureNames,
+  features,
+  isAvailable,
+  mayBecomeAvailable,
+  neededGeneration,
+  obstaclesOf,
+  peerHas,
+  peerLacks,
+  releaseOf,
+  releaseRefusal,
+  usedFeatures,
+} from './features.ts';
+export { inquiryObstacle, tryInquire } from './inquiries.ts';
+export { isGettingReplicas, nodesOf, ownReplicaId } from './members.ts';
+export { Outbox } from './outbox.ts';
+export {
+  hearRelease,
+  noteLedgerUsed,
+  releasesMetadata,
+  storedReleases,
+  toldRelease,
+} from './releases.ts';
+export {
+  backOff,
+  endPauses,
+  pauseFor,
+  poll,
+  type RetryPolicy,
+  retry,
+  retryOn,
+  throwWithoutEffect,
+  whenMisrouted,
+  whenMoved,
+} from './retry.ts';
+export {
+  addPeer,
+  connectedIds,
+  connectedPeers,
+  forgetPeer,
+  isConnected,
+  isTakingPart,
+  noteReadmitted,
+  noteStart,
+  otherDirectoryOf,
+  otherMembers,
+  type Peer,
+  type PeerTable,
+  trust,
+  tryDistrust,
+  tryNoteEmptied,
+} from './table.ts';

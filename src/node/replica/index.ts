@@ -1,0 +1,137 @@
+// What `replica` offers: to write, read and lead through this node's replicas, to open and drop them, and what the wiring drives.
+
+export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
+export { askHere, askThere } from './calls/ledger-calls.ts';
+export {
+  type Addressed,
+  addressed,
+  isReadHere,
+  isServedHere,
+  isWrittenHere,
+  mayWriteThere,
+  queryThere,
+  queryTopic,
+  transferThere,
+  writeThere,
+} from './calls/remote.ts';
+export {
+  checkServing,
+  notOffered,
+  queryHere,
+  type RoutedRead,
+  readAndUse,
+  readHere,
+  refused,
+  routedRead,
+  writeHere,
+} from './calls/requests.ts';
+export {
+  compareTopic,
+  earlierRelease,
+  outcomes,
+  uncompared,
+  verifyMsMax,
+} from './comparison/comparing.ts';
+export { replicaNodes, troubledReplicas, verdictFields } from './comparison/verdicts.ts';
+export { failCallers, stopPartition } from './failure.ts';
+export { keysMoved, moveOf } from './feed/moves.ts';
+export { aheadEntriesMax, isFarAhead, otherHistory, storedFrom } from './feed/positions.ts';
+export {
+  feedLimits,
+  type PageAnswer,
+  type PageRequest,
+  pageTopic,
+  servePage,
+  storedPage,
+  untilApplied,
+  withLog,
+} from './feed/serving.ts';
+export { defersToLeader, isFollowing, noteShown } from './lag/lagging.ts';
+export { noLeader } from './leadership/errors.ts';
+export { handLeadershipOver, until } from './leadership/handing-over.ts';
+export { callLeader, expectLeader, ledPartition, searchLeader } from './leadership/leader-calls.ts';
+export { submitLeaderWait, submitTransfer } from './leadership/leadership.ts';
+export { graceMs, tickLedgers } from './ledger/expiry.ts';
+export { fingerprintOf, hasFingerprint } from './ledger/fingerprint.ts';
+export { keyReused, sessionExpired, ticketDecided, unknownTicket } from './ledger/ledger-errors.ts';
+export { tableSizeMax } from './ledger/ledger-format.ts';
+export { type Attempt } from './ledger/submitting.ts';
+export { homeOfTicket } from './ledger/ticket-names.ts';
+export { endSnapshots } from './loop/closing.ts';
+export { handleDurable } from './loop/durable.ts';
+export { receiveForPartition } from './loop/inbox.ts';
+export { losePeer } from './loop/lost-peers.ts';
+export { openAdded, openStoredPartition, stopReplica } from './loop/opening.ts';
+export { sweepPartitions } from './loop/partition-ticks.ts';
+export { runTurn } from './loop/ready-loop.ts';
+export { restoreAll } from './loop/replaying.ts';
+export { tickCores, tickUpkeep } from './loop/tick.ts';
+export { observeMassEvent } from './mass-events.ts';
+export { membershipProposal, membershipRefused, noteRemoved } from './membership/changes.ts';
+export {
+  answerAsLeader,
+  answerIn,
+  encodeMembersRequest,
+  type LeaderAnswer,
+  type MembersRequest,
+  membersOf,
+} from './membership/members-answer.ts';
+export { formerReplicas } from './membership/readmission-step.ts';
+export { hasCaughtUp, returningNodes } from './membership/readmitting.ts';
+export { checkVoters } from './membership/two-voters.ts';
+export { checkRoom } from './memory/admission.ts';
+export { checkCopyFits } from './memory/fitting.ts';
+export { measureMemory, tickMemory } from './memory/measuring.ts';
+export { stateBytesOf, stateSizes } from './memory/state-sizes.ts';
+export { addPause, cancelPause } from './pauses.ts';
+export { dropped, partitionMoved, unledWrite } from './proposals/errors.ts';
+export { failUnsent } from './proposals/forwarded.ts';
+export { sendProposal, submitProposal } from './proposals/proposals.ts';
+export { type Write } from './proposals/write.ts';
+export { addPartition, nobody } from './ranges/adding.ts';
+export {
+  dismissCallers,
+  dropRetired,
+  emptyReplica,
+  isAtRest,
+  noteRetired,
+} from './ranges/dropping.ts';
+export { isAtVersion, routedVersion, securedVersion, stepIn } from './ranges/fence.ts';
+export { campaignEagerly, repeatCampaigns } from './ranges/first-leader.ts';
+export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
+export { missingMethods } from './ranges/range-machine.ts';
+export { storeRanges } from './ranges/storing.ts';
+export { submitRead } from './reads/reads.ts';
+export { hearsLeader, isLeading, leaderNode, partitionOf } from './replicas.ts';
+export { wantCheckpoint } from './snapshots/checkpoints.ts';
+export { askForSizes } from './snapshots/quota.ts';
+export { endTransfers } from './snapshots/receiving.ts';
+export { type CopiedState, replaceState, storeCopy } from './snapshots/replacing.ts';
+export { holdLog, holdsOf, logKeeper, lowestHold } from './snapshots/retention.ts';
+export { submitSnapshotWait } from './snapshots/snapshots.ts';
+export { baseDescriptor, endSnapshotHold, openStored } from './snapshots/stored.ts';
+export { isApplierBusy, isRestoring } from './state/apply.ts';
+export { type CoreTrace, newReplicas, type Replicas } from './state/context.ts';
+export { isLagging } from './state/lag.ts';
+export { deliveredIndex, isInUse, keyPrefix, type Outcome, type Receipt } from './state/ledger.ts';
+export { type MissedRemoval } from './state/membership.ts';
+export {
+  hasReplica,
+  newStoredPartition,
+  type Partition,
+  replaceReplicaId,
+} from './state/partition.ts';
+export { checkpointProposal, LocalOrigin, Proposal, systemProposal } from './state/proposals.ts';
+export { firstRangeState } from './state/ranges.ts';
+export { storedPromises } from './state/reads.ts';
+export {
+  isDiskFull,
+  isMetaStored,
+  partitionWrite,
+  storeMeta,
+  storeMetaLazily,
+} from './storage/queue.ts';
+export { drainWriter, dropQueuedRequests, retryWrite } from './storage/writer.ts';
+export { handlePulse } from './ticks/pulses.ts';
+export { replicaTopics } from './topics.ts';
+export { guard, markDirty, scheduleTurn } from './turns.ts';

@@ -1,0 +1,19 @@
+// What `services` offers: the methods of the public node, and what the wiring drives.
+
+export { backUp } from './backup/backup.ts';
+export { rebuild } from './comparison/rebuilding.ts';
+export { verify } from './comparison/verifying.ts';
+export { noteBug } from './diagnosis/bugs.ts';
+export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
+export { diagnosisMethods } from './diagnosis/methods.ts';
+export { feedOf } from './feed/feed.ts';
+export { metricsOf } from './metrics/collecting.ts';
+export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
+export { queryReplica } from './routing/replica-query.ts';
+export { query, routeOf } from './routing/route.ts';
+export { type Owner, typedPartition, typedRoute } from './routing/typed-handles.ts';
+export { writeOnce } from './sessions/sessions.ts';
+export { ticketMethods } from './sessions/tickets.ts';
+export { newServices, type Services } from './state/context.ts';
+export { serviceTopics } from './topics.ts';
+export { upgradeStatus } from './upgrade/status.ts';

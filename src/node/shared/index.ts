@@ -1,0 +1,251 @@
+// What `shared` offers to every layer of a node: the public types, the stored formats, the settings, and waits.
+
+export { guardedTransport, guardedWal } from './adapters.ts';
+export {
+  type BalanceMethods,
+  type BalanceReport,
+  type BalanceStep,
+  type NodeLoad,
+  type PlacementOptions,
+} from './api/balance.ts';
+export {
+  type CommitResult,
+  type ReadOptions,
+  type ReadResult,
+  type ReplicateOptions,
+  type WaitOptions,
+  type WriteOptions,
+} from './api/calls.ts';
+export { type FindingCause, findingCauses } from './api/causes.ts';
+export {
+  type Comparison,
+  type ComparisonOutcome,
+  type RebuildOptions,
+  type Verdict,
+  type Verification,
+} from './api/comparison.ts';
+export {
+  type BugReport,
+  type ConnectionReport,
+  type DiagnosisMethods,
+  type ExplainOptions,
+  type Explanation,
+  type Finding,
+  type NodeOverview,
+  type NodeReport,
+  type PartitionExplanation,
+  type PartitionOverview,
+  type RangeChangeReport,
+  type ReplicaReport,
+  type StateReport,
+} from './api/diagnosis.ts';
+export { type FeedEntry, type FeedOptions, type KeyMove } from './api/feed.ts';
+export {
+  type PartitionChange,
+  type PartitionChangeOptions,
+  type PartitionInfo,
+  type PartitionMethods,
+} from './api/map.ts';
+export { type MemoryLimit, type MemoryStatus, type StateSize } from './api/memory.ts';
+export {
+  type CallCounts,
+  type DurationName,
+  type MetersJson,
+  type Metric,
+  type MetricPoint,
+} from './api/metrics.ts';
+export {
+  type ClusterMember,
+  type KommanderNode,
+  type LogHold,
+  type LogKeeper,
+  type NodeListeners,
+  type NodeStatus,
+  type PartitionStatus,
+  type ReadmissionResult,
+  type SetMembersOptions,
+  type SetMembersResult,
+  type StatusOptions,
+} from './api/node.ts';
+export { type NodeOptions } from './api/options.ts';
+export {
+  type QueryOptions,
+  type Route,
+  type RoutedAnswer,
+  type RoutedCommit,
+} from './api/routing.ts';
+export { type OpenTicket, type TicketMethods } from './api/tickets.ts';
+export { type TypedPartition, type TypedRoute } from './api/typed.ts';
+export {
+  type FeatureName,
+  type FeatureObstacle,
+  type FeatureStatus,
+  type NodeRelease,
+  type RestartVerdict,
+  type UpgradeStatus,
+  type WayBack,
+} from './api/upgrade.ts';
+export { badArgument } from './bad-argument.ts';
+export {
+  checkedOptions,
+  checkOpen,
+  limitsIn,
+  limitsOf,
+  noOptions,
+  restMs,
+  retryingMs,
+} from './call-options.ts';
+export { type Cluster, isHostStopped, nowMs, retryAtMs, type Shared } from './context.ts';
+export { type EventHub, eventHub } from './events.ts';
+export {
+  type BackupLog,
+  type BackupPartition,
+  type BackupState,
+  backupFileName,
+  encodeManifest,
+  FrameKind,
+  frameOf,
+} from './formats/backup.ts';
+export {
+  type Gaps,
+  gapsOf,
+  originalEntries,
+  originalEntry,
+  originalIndex,
+  storedIndex,
+} from './formats/gaps.ts';
+export {
+  acceptedAgain,
+  chosenGenesis,
+  clusterIdOf,
+  decodeGenesis,
+  encodeGenesis,
+  formedBy,
+  type Genesis,
+  hasReplaced,
+  isFoundedTogether,
+  membersMetadata,
+  newGenesis,
+  readGenesis,
+  recoveredFrom,
+  replicaIdsOf,
+  storedMap,
+  storedRoster,
+} from './formats/genesis-record.ts';
+export {
+  applicationEntries,
+  bytesOfCommands,
+  type Commands,
+  commandsCodec,
+  commandsMax,
+  type Decision,
+  decisions,
+  decodeLedgerRequest,
+  type Expiry,
+  effectsOf,
+  type LedgerEntry,
+  type LedgerRequest,
+  ledgerEntryIn,
+  ledgerPayload,
+  noCommands,
+  type TicketTerms,
+  ticketMsMax,
+  type WriteId,
+  writeIdCodec,
+} from './formats/ledger-entries.ts';
+export {
+  checkRestored,
+  decodeMetadata,
+  decodeNumber,
+  encodeNumber,
+  metaKeys,
+} from './formats/meta.ts';
+export {
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+  outgoingPayloadFrom,
+  payloadDataStart,
+  payloadHeadBytes,
+  payloadTimestamp,
+  payloadType,
+  typeBytes,
+  typeBytesMax,
+  typeText,
+} from './formats/payload.ts';
+export {
+  jsonOf,
+  type PackedResult,
+  packedResult,
+  packResult,
+  unpackResults,
+} from './formats/results.ts';
+export {
+  borrowedPart,
+  decodeDescriptor,
+  descriptorOf,
+  encodeDescriptor,
+  isBorrowed,
+  isRebuiltName,
+  ledgerPart,
+  machinePart,
+  type NamedSnapshot,
+  ownName,
+  partOf,
+  type RangeState,
+  rebuiltName,
+  receivedName,
+  receivedPlace,
+  type SnapshotDescriptor,
+  type SnapshotPart,
+  storedName,
+} from './formats/snapshot-descriptor.ts';
+export { isReserved, isSystemType, reservedPrefix, systemTypes } from './formats/system-types.ts';
+export { formingReason } from './forming-reason.ts';
+export { enterState, newLifecycle, takeRequestId } from './lifecycle.ts';
+export { exhaustedLimit, fullnessOf, usesOf } from './memory/limits.ts';
+export {
+  areLabels,
+  checkFixedNodes,
+  checkOptions,
+  type FirstMembers,
+  labelsRule,
+  type NodeSettings,
+  usualCheckpoint,
+} from './options.ts';
+export { type Instruments, type Probe } from './state/telemetry.ts';
+export {
+  appendAll,
+  closeStateStream,
+  openStateStream,
+  pieceBytesMax,
+  type StateStream,
+  StateStreamError,
+  slicingSink,
+  storedData,
+} from './state-stream.ts';
+export { bucketBoundsMs } from './telemetry/histogram.ts';
+export { metersJson } from './telemetry/meters.ts';
+export {
+  newTelemetry,
+  noteDuration,
+  probed,
+  readProbe,
+  renewSamplers,
+  writeProbe,
+} from './telemetry/probes.ts';
+export { type Observed, writeTracer } from './telemetry/write-spans.ts';
+export { noteMarkStored, storedTime, writeMark } from './time/marks.ts';
+export { ageMs, type Moment, momentOf } from './time/moments.ts';
+export {
+  confirmStart,
+  disputeStart,
+  mayStamp,
+  mergeTimestamp,
+  moveTime,
+  noteCompared,
+} from './time/stamping.ts';
+export { driftMsMax, newTimekeeping } from './time/state.ts';
+export { checkOptionNames, warnOfCheckpointOptions } from './unknown-options.ts';
+export { aborted, Wait, type WaitLimits, Waits, waited } from './wait.ts';
+export { expiredFinding, messageText, otherDirectoryFinding } from './wording.ts';
