@@ -1,22 +1,24 @@
-// Does a node that comes back disturb the others? Three processes over gRPC on loopback with durable stores; the machine
-// of each is a table of `--state-mib`. One follower ends, the others write `--entries` and compact their logs beyond it,
-// it starts again and catches up by snapshot and tail. Callers in the leader's process write at a steady rate meanwhile.
+// Does a node that comes back disturb the others? Three processes over gRPC on loopback with
+// durable stores; the machine of each is a table of `--state-mib`. One follower ends, the others
+// write `--entries` and compact their logs beyond it, it starts again and catches up by snapshot
+// and tail. Callers in the leader's process write at a steady rate meanwhile.
 //
 //   npm run bench -- catch-up [--json] [--entries 1000000] [--wal rocksdb|segment|sqlite] [--state-mib 256]
 //     [--snapshots-from leader|followers] [--per-second 500] [--seconds 10] [--yielding] [--profile DIR]
 //
-// A latency counts from the moment at which a write was due, so that a stall is seen by every write that falls into it.
-// The undisturbed load is measured before and after, and the ratio is to the mean of both p99s: a machine that does
-// other work changes in between. Catching up begins with the start of the process (on the same cores, with code that is
-// not compiled yet) and ends when the follower has applied what the leader had. The benchmark fails when the state
-// did not come by snapshot, or is another one at the end. With `--yielding` the process that comes back takes no core from
-// the others, as if it had a machine of its own: what is left is what the cluster does for it, and the disk. `--profile`
-// writes V8 profiles of the time of catching up.
+// A latency counts from the moment at which a write was due, so that a stall is seen by every write
+// that falls into it. The undisturbed load is measured before and after, and the ratio is to the
+// mean of both p99s: a machine that does other work changes in between. Catching up begins with the
+// start of the process (on the same cores, with code that is not compiled yet) and ends when the
+// follower has applied what the leader had. The benchmark fails when the state did not come by
+// snapshot, or is another one at the end. With `--yielding` the process that comes back takes no
+// core from the others, as if it had a machine of its own: what is left is what the cluster does
+// for it, and the disk. `--profile` writes V8 profiles of the time of catching up.
 //
-// Expected (2 quiet cores, one disk): a ratio of 1.5 to 2.0 with `--yielding`. Without it 2.0 to 2.8, also for what has no part
-// in the transfer: the process that comes back keeps half of a core busy while it receives and one while it restores, and
-// all four processes and the collectors of garbage share two. Caught up in 6 to 7 s at 60 MiB/s (`snapshotBytesPerSecond`
-// allows 64).
+// Expected (2 quiet cores, one disk): a ratio of 1.5 to 2.0 with `--yielding`. Without it 2.0 to
+// 2.8, also for what has no part in the transfer: the process that comes back keeps half of a core
+// busy while it receives and one while it restores, and all four processes and the collectors of
+// garbage share two. Caught up in 6 to 7 s at 60 MiB/s (`snapshotBytesPerSecond` allows 64).
 
 import { availableParallelism } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';

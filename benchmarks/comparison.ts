@@ -1,6 +1,7 @@
-// What does the comparison of replicas cost? Three nodes in this process take puts of 100 bytes into a typed Map, with default
-// checkpoints. It prints the share of their CPU time that goes into digests, and into snapshots, whose pass also gives the digest
-// of a checkpoint. Expected: well under 3 % for the digests. Argument: the seconds of each row.
+// What does the comparison of replicas cost? Three nodes in this process take puts of 100 bytes
+// into a typed Map, with default checkpoints. It prints the share of their CPU time that goes into
+// digests, and into snapshots, whose pass also gives the digest of a checkpoint. Expected: well
+// under 3 % for the digests. Argument: the seconds of each row.
 
 import process from 'node:process';
 import { staticDiscovery } from '../src/discovery/static.ts';

@@ -1,13 +1,15 @@
-// How fast is the consensus core alone? Groups of three replicas wired in memory in one process: no disk, no network,
-// no codec, one CPU core. Committed entries of 16 B per second and the time of one commit round, in batches of 100 and
-// one by one, with both storage modes, with one group and with 1,000 groups in turn.
+// How fast is the consensus core alone? Groups of three replicas wired in memory in one process: no
+// disk, no network, no codec, one CPU core. Committed entries of 16 B per second and the time of
+// one commit round, in batches of 100 and one by one, with both storage modes, with one group and
+// with 1,000 groups in turn.
 //
 //   node benchmarks/core.ts [--seconds 1] [--json] [--check]
 //
-// Expected (one core of a small server): 400,000 to 500,000 entries/s one by one, 2.2 us of CPU for the eight messages
-// and dozen Readys of a round; 10,000,000 to 12,000,000/s in batches of 100, whose round costs four times as much. With
-// 1,000 groups half of that, for the processor's caches and the collector. Both storage modes about the same. Bars, which
-// `--check` enforces for one group and synchronous storage: 1,000,000/s in batches, 250,000/s one by one.
+// Expected (one core of a small server): 400,000 to 500,000 entries/s one by one, 2.2 us of CPU for
+// the eight messages and dozen Readys of a round; 10,000,000 to 12,000,000/s in batches of 100,
+// whose round costs four times as much. With 1,000 groups half of that, for the processor's caches
+// and the collector. Both storage modes about the same. Bars, which `--check` enforces for one
+// group and synchronous storage: 1,000,000/s in batches, 250,000/s one by one.
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';
@@ -46,7 +48,10 @@ const { values } = parseArgs({
 const measureMs = Number(values.seconds) * 1_000;
 const warmUpMs = Math.min(500, measureMs);
 const payloadBytes = 16;
-/** A log is compacted when this many of its entries are applied: a node keeps about as many in memory. */
+/**
+ * A log is compacted when this many of its entries are applied: a node keeps about as many in
+ * memory.
+ */
 const keptEntries = 256;
 
 interface Shape {
@@ -141,7 +146,10 @@ function carryOut({ inbox }: Group, replica: Raft): void {
   if (storageApply !== undefined) step(replica, storageApply.response);
 }
 
-/** One proposal, from `propose` until it is committed and applied on the leader and known to the followers. */
+/**
+ * One proposal, from `propose` until it is committed and applied on the leader and known to the
+ * followers.
+ */
 function commitRound(group: Group, proposals: readonly ProposedEntry[]): void {
   const leader = group.replicas[0] as Raft;
   const outcome = propose(leader, proposals);

@@ -1,10 +1,12 @@
-// What does a large state cost? Three processes with one partition and default options are filled with pairs of 113 bytes: a
-// typed machine with 100 Maps, and the key-value server. Then they make a checkpoint under light load, and a follower is killed
-// and started again. Ten million keys need about 10 GB of memory and 20 GB of disk.
+// What does a large state cost? Three processes with one partition and default options are filled
+// with pairs of 113 bytes: a typed machine with 100 Maps, and the key-value server. Then they make
+// a checkpoint under light load, and a follower is killed and started again. Ten million keys need
+// about 10 GB of memory and 20 GB of disk.
 //
 //   npm run bench -- growth [--keys 1e5,1e6,1e7] [--kinds typed,server] [--json]
 //
-// Expected: no election, and no figure that grows faster than the state. docs/internals/benchmarks.md explains the columns.
+// Expected: no election, and no figure that grows faster than the state.
+// docs/internals/benchmarks.md explains the columns.
 
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';

@@ -1,21 +1,23 @@
-// Do large entries and a snapshot make heartbeats late? Three processes on loopback with durable stores. The leader
-// writes entries of 1 MiB at 16 MiB/s; then a follower that was away comes back and gets a snapshot of `--state-mib`
-// meanwhile.
+// Do large entries and a snapshot make heartbeats late? Three processes on loopback with durable
+// stores. The leader writes entries of 1 MiB at 16 MiB/s; then a follower that was away comes back
+// and gets a snapshot of `--state-mib` meanwhile.
 //
 //   npm run bench -- heartbeat-delays [--json] [--seconds 10] [--mib-per-second 16] [--state-mib 256]
 //     [--wal rocksdb|segment|sqlite] [--transport grpc|rest] [--security none|tls|mtls|shared-secret|shared-secret+tls]
 //     [--yielding] [--profile DIR]
 //
-// `late` is the distance between two heartbeats at a follower minus their interval (a tick, 50 ms). `on the way` is from
-// the leader's hand-over to its transport until the follower's transport delivers, for each lane: in the control lane
-// this is what the load does to the transport and the follower's event loop, and what is late beyond it, the leader's
-// timer was. `with cores` and `sent` leave out the time in which the two event loops (for `sent` the leader's alone)
-// waited for a core (Linux). That takes off too much, as a wait before a timer is due delays nothing: it shows what is
-// ours for certain. With `--yielding` the process that comes back takes no core from the others. `others` are cores with
-// other work.
+// `late` is the distance between two heartbeats at a follower minus their interval (a tick, 50 ms).
+// `on the way` is from the leader's hand-over to its transport until the follower's transport
+// delivers, for each lane: in the control lane this is what the load does to the transport and the
+// follower's event loop, and what is late beyond it, the leader's timer was. `with cores` and
+// `sent` leave out the time in which the two event loops (for `sent` the leader's alone) waited for
+// a core (Linux). That takes off too much, as a wait before a timer is due delays nothing: it shows
+// what is ours for certain. With `--yielding` the process that comes back takes no core from the
+// others. `others` are cores with other work.
 //
-// Expected: no heartbeat is late by more than one interval on a machine that has the cores for its processes. RocksDB
-// syncs on the event loop's thread: a flush that holds up its sync holds up the heartbeats, too.
+// Expected: no heartbeat is late by more than one interval on a machine that has the cores for its
+// processes. RocksDB syncs on the event loop's thread: a flush that holds up its sync holds up the
+// heartbeats, too.
 
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';

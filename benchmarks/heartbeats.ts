@@ -1,6 +1,6 @@
-// What do the heartbeats of idle partitions cost on their way, in protocol 1 (an item each) and in protocol 2 (in runs)?
-// One frame of them is encoded, joined and decoded, and so is the answer to it. Both versions take turns in one process, so
-// that the ratio holds on a busy machine too.
+// What do the heartbeats of idle partitions cost on their way, in protocol 1 (an item each) and in
+// protocol 2 (in runs)? One frame of them is encoded, joined and decoded, and so is the answer to
+// it. Both versions take turns in one process, so that the ratio holds on a busy machine too.
 //
 //   npm run bench -- heartbeats [--rounds 400] [--json]
 

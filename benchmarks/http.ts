@@ -1,6 +1,7 @@
-// The key-value server with `kommander/client`, against etcd with `etcd3`: puts and linearizable gets of 1,024 keys, from this
-// process. `plain` is our client without batches, one HTTP request for each call. `floor` is our client with a server that only
-// replicates the bytes of puts. The cases take turns, and each reports its median. It fails if a goal is missed.
+// The key-value server with `kommander/client`, against etcd with `etcd3`: puts and linearizable
+// gets of 1,024 keys, from this process. `plain` is our client without batches, one HTTP request
+// for each call. `floor` is our client with a server that only replicates the bytes of puts. The
+// cases take turns, and each reports its median. It fails if a goal is missed.
 //
 //   npm run bench -- http [--clients etcd,kommander,plain,floor] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
 //     [--partitions N] [--compare COMMIT|PACKAGE.tgz] [--milliseconds 1000] [--warm-up 3000] [--repeat 3] [--profile DIRECTORY]

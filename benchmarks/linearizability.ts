@@ -1,13 +1,14 @@
-// How long does the linearizability checker take for 10,000 operations of 32 clients on 64 keys? Histories of a right
-// and of a wrong machine, with all outcomes known and with 5 % unknown, of key-value pairs and of lists; and the same on
-// 4 keys and on 1, where all clients meet. Every client always has an operation under way.
+// How long does the linearizability checker take for 10,000 operations of 32 clients on 64 keys?
+// Histories of a right and of a wrong machine, with all outcomes known and with 5 % unknown, of
+// key-value pairs and of lists; and the same on 4 keys and on 1, where all clients meet. Every
+// client always has an operation under way.
 //
 //   node benchmarks/linearizability.ts [--seeds 5] [--json] [--check]
 //
-// Expected (one core of a small server): 0.02 to 0.3 s with 64 keys, most of it for sorting and the first compilation;
-// about as much with 4 keys, and with 1 key and a right machine. There a wrong machine may take seconds, for 32 operations
-// at once have more orders than can be tried. Bar, which `--check` enforces for 64 keys: every history is decided, and in
-// less than 10 s.
+// Expected (one core of a small server): 0.02 to 0.3 s with 64 keys, most of it for sorting and the
+// first compilation; about as much with 4 keys, and with 1 key and a right machine. There a wrong
+// machine may take seconds, for 32 operations at once have more orders than can be tried. Bar,
+// which `--check` enforces for 64 keys: every history is decided, and in less than 10 s.
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';

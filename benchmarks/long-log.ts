@@ -1,11 +1,13 @@
-// What does a long log cost? One node whose log has 10^4 to 10^8 entries of 16 B: the time of its start, its memory and
-// disk, and its writes afterwards (512 in flight). The log is kept below a checkpoint, as for a change feed; with
-// `--replay` there is none, and the start applies every entry. 10^8 entries need 3 GB of disk.
+// What does a long log cost? One node whose log has 10^4 to 10^8 entries of 16 B: the time of its
+// start, its memory and disk, and its writes afterwards (512 in flight). The log is kept below a
+// checkpoint, as for a change feed; with `--replay` there is none, and the start applies every
+// entry. 10^8 entries need 3 GB of disk.
 //
 //   npm run bench -- long-log [--entries 1e4,1e5,1e6,1e7,1e8] [--entries-per-run 64] [--partitions 1] [--replay]
 //     [--wal segment|rocksdb|sqlite] [--seconds 2] [--json]
 //
-// Expected: rate and latency do not depend on the length. Start and memory grow with the number of runs.
+// Expected: rate and latency do not depend on the length. Start and memory grow with the number of
+// runs.
 
 import { parseArgs } from 'node:util';
 import { choiceOf, durationMsOf, numberOf } from './support/arguments.ts';

@@ -1,6 +1,7 @@
-// What metrics and traces cost where a write is cheapest: 16 B, three nodes in one process, no disk and no network. The cases
-// take turns in short rounds in the same cluster, and each round is compared with its neighbour without probes. It fails unless
-// the cost of metrics is certainly below the goal.
+// What metrics and traces cost where a write is cheapest: 16 B, three nodes in one process, no disk
+// and no network. The cases take turns in short rounds in the same cluster, and each round is
+// compared with its neighbour without probes. It fails unless the cost of metrics is certainly
+// below the goal.
 //
 //   npm run bench -- metrics [--rounds 3000] [--in-flight 512] [--call write|route|read] [--partitions 1]
 
@@ -96,7 +97,8 @@ const cases = [
   { name: 'and a span for every write', level: Level.allTraced, hasGoal: false },
 ];
 
-// Durations reach the SDK in rare bursts, which a median would miss. So each round is charged for its share.
+// Durations reach the SDK in rare bursts, which a median would miss. So each round is charged for
+// its share.
 const recordMicros =
   (await cpuMicros(async () => {
     for (let count = 0; count < 100_000; count++) connected[0]?.instruments?.record('sync', 1);
@@ -107,7 +109,8 @@ for (const { name, level, hasGoal } of cases) {
   const percents: number[] = [];
   const bares: number[] = [];
   for (let round = -warmUpRounds; round < rounds; round++) {
-    // In random order, so that garbage collections and checkpoints do not fall into step with one side.
+    // In random order, so that garbage collections and checkpoints do not fall into step with one
+    // side.
     const before = random.below(2) === 0 ? await microsPerCall(Level.none) : undefined;
     const own = await microsPerCall(level);
     const bare = before ?? (await microsPerCall(Level.none));

@@ -1,5 +1,6 @@
-// Where does the time of one write go? Three durable nodes make one write at a time, and note on the machine's monotonic
-// clock when each write passes each hand-off. It prints the medians, by the follower whose answer came first.
+// Where does the time of one write go? Three durable nodes make one write at a time, and note on
+// the machine's monotonic clock when each write passes each hand-off. It prints the medians, by the
+// follower whose answer came first.
 //
 //   npm run bench -- one-write [--warm-up 30] [--seconds 3]
 

@@ -1,6 +1,7 @@
-// How many seeds does the simulator run in a minute of one core? A seed here is a minute of a cluster of 5 nodes and 4
-// partitions under the profile `swarm`, 8 clients. The floor is 20 seeds; expected on one core of a quiet 2-core
-// machine: 50 to 70, some 15 µs a step. Arguments: [--seeds N] (default 10).
+// How many seeds does the simulator run in a minute of one core? A seed here is a minute of a
+// cluster of 5 nodes and 4 partitions under the profile `swarm`, 8 clients. The floor is 20 seeds;
+// expected on one core of a quiet 2-core machine: 50 to 70, some 15 µs a step. Arguments: [--seeds
+// N] (default 10).
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';

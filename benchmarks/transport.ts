@@ -1,17 +1,19 @@
-// How fast do frames travel between two processes, and what do the transports and their security cost? Appends go one way
-// in the bulk lane, one message per frame, 64 in flight; the receiver answers each with an `appendEntriesResponse` in the
-// control lane. Both processes decode, check and answer, as nodes do, but nothing is stored.
+// How fast do frames travel between two processes, and what do the transports and their security
+// cost? Appends go one way in the bulk lane, one message per frame, 64 in flight; the receiver
+// answers each with an `appendEntriesResponse` in the control lane. Both processes decode, check
+// and answer, as nodes do, but nothing is stored.
 //
 //   npm run bench -- transport [--transport grpc,rest] [--security none,tls,mtls,shared-secret,shared-secret+tls]
 //     [--window-kib 16384] [--load KIB] [--repeat 1] [--seconds 3] [--in-flight 64] [--json]
 //
-// Several transports, securities and flow-control windows take turns, `--repeat` times, so that their ratios hold on a busy machine too;
-// `others` says how many cores had other work meanwhile. `--load` takes the loads whose name contains it. CPU is that of
-// both processes together.
+// Several transports, securities and flow-control windows take turns, `--repeat` times, so that
+// their ratios hold on a busy machine too; `others` says how many cores had other work meanwhile.
+// `--load` takes the loads whose name contains it. CPU is that of both processes together.
 //
-// Expected of gRPC without security on two cores: 98,000 to 150,000 messages/s with one small entry each, 5 M entries/s at
-// 100 × 16 B, and at least 300 MB/s with entries of 1 KiB. Measured on such a machine, otherwise idle: 251,000 messages/s
-// (4.1 µs of CPU each, answer included), 11.5 M entries/s, 590 to 750 MB/s at 100 × 1 KiB.
+// Expected of gRPC without security on two cores: 98,000 to 150,000 messages/s with one small entry
+// each, 5 M entries/s at 100 × 16 B, and at least 300 MB/s with entries of 1 KiB. Measured on such
+// a machine, otherwise idle: 251,000 messages/s (4.1 µs of CPU each, answer included), 11.5 M
+// entries/s, 590 to 750 MB/s at 100 × 1 KiB.
 
 import { fork } from 'node:child_process';
 import { parseArgs } from 'node:util';
@@ -52,7 +54,10 @@ interface ReceiverTask extends NetworkChoice {
   readonly senderEndpoint: string;
 }
 
-/** What it tells about itself: where it listens, then that it reaches the sender, then what it is asked for. */
+/**
+ * What it tells about itself: where it listens, then that it reaches the sender, then what it is
+ * asked for.
+ */
 interface ReceiverReport {
   readonly endpoint?: string;
   readonly cpuMicros?: number;

@@ -1,6 +1,7 @@
-// What does a typed machine cost? The CPU time of one small command on its caller and on each replica, and that of the
-// snapshot, digest and restore of states of several shapes, with their longest step and their heap. Expected: a few
-// microseconds a command and an object, and steps of a few milliseconds. Arguments: a count of entries, and shapes.
+// What does a typed machine cost? The CPU time of one small command on its caller and on each
+// replica, and that of the snapshot, digest and restore of states of several shapes, with their
+// longest step and their heap. Expected: a few microseconds a command and an object, and steps of a
+// few milliseconds. Arguments: a count of entries, and shapes.
 
 import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';

@@ -1,6 +1,7 @@
-// How fast is a log store? Entries per second, synced, in batches of 1 to 1,000 entries over 1 and 64 partitions, next
-// to a raw append-and-fdatasync of the same bytes in the same run, and the time to open a store of 1,000,000 entries.
-// Every part of a batch carries a hard state, as a busy leader's does; logs are compacted as they grow.
+// How fast is a log store? Entries per second, synced, in batches of 1 to 1,000 entries over 1 and
+// 64 partitions, next to a raw append-and-fdatasync of the same bytes in the same run, and the time
+// to open a store of 1,000,000 entries. Every part of a batch carries a hard state, as a busy
+// leader's does; logs are compacted as they grow.
 //
 //   npm run bench -- wal [--seconds 0.5] [--path DIR] [--only rocksdb,sqlite] [--question write,open] [--json]
 //
@@ -282,7 +283,8 @@ for (const engine of engines) {
   if (!chosenEngines.includes(engine.name)) continue;
   if (chosenQuestions.includes('write')) await measureWriting(engine);
   if (!chosenQuestions.includes('open') || !engine.isDurable) continue;
-  // A quarter first: what is only needed once is then there, and memory that grows with the log shows.
+  // A quarter first: what is only needed once is then there, and memory that grows with the log
+  // shows.
   for (const entries of [250_000, 1_000_000])
     await inDirectory((directory) => measureOpening(engine, directory, entries));
 }

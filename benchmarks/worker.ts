@@ -1,4 +1,5 @@
-// What does the option `worker` add to each kind of call? One durable node with it and one without, in alternating rounds.
+// What does the option `worker` add to each kind of call? One durable node with it and one without,
+// in alternating rounds.
 //
 //   npm run bench -- worker
 

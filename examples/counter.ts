@@ -1,5 +1,6 @@
-// A replicated counter. Three nodes (here in one process, usually on three machines) add the same numbers in the same
-// order. Acknowledged additions are on disk: run the program again, and the total continues from there.
+// A replicated counter. Three nodes (here in one process, usually on three machines) add the same
+// numbers in the same order. Acknowledged additions are on disk: run the program again, and the
+// total continues from there.
 //
 //   npm run build && node examples/counter.ts
 

@@ -1,5 +1,5 @@
-// All recipes together, on three nodes. The leader hands out jobs, every node works on them, a lock guards the printer,
-// and a watcher sees the results.
+// All recipes together, on three nodes. The leader hands out jobs, every node works on them, a lock
+// guards the printer, and a watcher sees the results.
 //
 //   npm run build && node examples/workers.ts
 

@@ -1,5 +1,6 @@
-// Plays twelve accidents with real processes, and checks that `kommander explain`, the dashboard and the metrics name each cause.
-// It moves into network and mount namespaces of its own first, so that its firewall and mounts touch nothing else.
+// Plays twelve accidents with real processes, and checks that `kommander explain`, the dashboard
+// and the metrics name each cause. It moves into network and mount namespaces of its own first, so
+// that its firewall and mounts touch nothing else.
 
 import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';

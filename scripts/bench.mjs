@@ -1,4 +1,5 @@
-// `npm run bench -- NAME [arguments]`: builds and runs `benchmarks/NAME.ts`; without a name it lists the names.
+// `npm run bench -- NAME [arguments]`: builds and runs `benchmarks/NAME.ts`; without a name it
+// lists the names.
 
 import { readdirSync } from 'node:fs';
 import path from 'node:path';

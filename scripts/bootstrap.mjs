@@ -1,6 +1,6 @@
-// What every command of package.json needs first: installed packages, a Node that runs TypeScript, a build. Plain
-// JavaScript for Node 20, because on a fresh clone there is nothing else. All of its talk goes to stderr: stdout
-// belongs to the command.
+// What every command of package.json needs first: installed packages, a Node that runs TypeScript,
+// a build. Plain JavaScript for Node 20, because on a fresh clone there is nothing else. All of its
+// talk goes to stderr: stdout belongs to the command.
 
 import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -20,7 +20,8 @@ const isWindows = process.platform === 'win32';
 export function install() {
   if (isInstalled()) return;
   note('installing packages (npm ci)');
-  // The tools are development dependencies: they are wanted whatever NODE_ENV says, and by `npm pack --dry-run` too.
+  // The tools are development dependencies: they are wanted whatever NODE_ENV says, and by
+  // `npm pack --dry-run` too.
   const wanted = ['--workspaces', '--include-workspace-root', '--include=dev', '--no-dry-run'];
   quietly('npm', ['ci', ...wanted, '--no-audit', '--no-fund', '--loglevel=error'], {
     shell: isWindows,
@@ -41,7 +42,10 @@ function isInstalled() {
   });
 }
 
-/** Whether the packages that `compile` needs are there: an installation for production leaves them out. */
+/**
+ * Whether the packages that `compile` needs are there: an installation for production leaves them
+ * out.
+ */
 export function hasCompiler() {
   return Object.keys(manifestIn('.')?.devDependencies ?? {}).every(
     (name) => manifestIn(`node_modules/${name}`) !== undefined,
@@ -63,7 +67,9 @@ export function compile() {
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
 }
 
-/** Removes what no source stands behind any more: the compiler leaves it, and it would be published. */
+/**
+ * Removes what no source stands behind any more: the compiler leaves it, and it would be published.
+ */
 function removeOrphans() {
   const dist = path.join(root, 'dist');
   if (!existsSync(dist)) return;
@@ -105,7 +111,8 @@ export function tool(packageName, command) {
 }
 
 /**
- * Runs a program in the project's root, gives it our standard streams and signals, and ends this process as it ended.
+ * Runs a program in the project's root, gives it our standard streams and signals, and ends this
+ * process as it ended.
  *
  * @param {readonly string[]} args of Node
  * @param {string} [cwd]
@@ -119,7 +126,8 @@ export function become(args, cwd = root) {
       if (!isFromTerminal) child.kill(signal);
     });
   }
-  // npm passes a SIGTERM to the shell between us, which dies of it without a word: nobody is left who could stop us.
+  // npm passes a SIGTERM to the shell between us, which dies of it without a word: nobody is left
+  // who could stop us.
   const parent = process.ppid;
   const isUnderNpm = process.env.npm_lifecycle_event !== undefined;
   const watch = setInterval(() => {
@@ -177,7 +185,8 @@ function quietly(command, args, options = {}) {
 
 /**
  * @param {string} folder from the project's root
- * @returns {{ version?: string, bin?: string | Record<string, string>, devDependencies?: Record<string, string> } | undefined}
+ * @returns {{ version?: string, bin?: string | Record<string, string>, devDependencies?:
+ *   Record<string, string> } | undefined}
  */
 function manifestIn(folder) {
   const file = path.join(root, folder, 'package.json');

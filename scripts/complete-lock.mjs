@@ -1,7 +1,8 @@
-// Completes package-lock.json: `node scripts/complete-lock.mjs [--check]`. npm leaves out the optional packages of other
-// platforms when the registry at hand does not have them, and `npm ci` then refuses the lock file everywhere. An entry
-// with the version that the parent asks for and the platform that the name tells is enough: it is skipped on every
-// other platform, and checked against the registry's own checksum where it is wanted.
+// Completes package-lock.json: `node scripts/complete-lock.mjs [--check]`. npm leaves out the
+// optional packages of other platforms when the registry at hand does not have them, and `npm ci`
+// then refuses the lock file everywhere. An entry with the version that the parent asks for and the
+// platform that the name tells is enough: it is skipped on every other platform, and checked
+// against the registry's own checksum where it is wanted.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -9,8 +10,8 @@ import process from 'node:process';
 import { fail, note, root } from './bootstrap.mjs';
 
 /**
- * @typedef {{ version: string, dev?: boolean, optional?: boolean, os?: string[], cpu?: string[], libc?: string[],
- *   optionalDependencies?: Record<string, string> }} LockedPackage
+ * @typedef {{ version: string, dev?: boolean, optional?: boolean, os?: string[], cpu?: string[],
+ *   libc?: string[], optionalDependencies?: Record<string, string> }} LockedPackage
  */
 
 /** Words in a platform package's name, and npm's own words for them. */

@@ -1,5 +1,6 @@
-// `npm run test:deploy [-- RECIPE…]`: builds the image from the packed package, and runs the recipes of deploy/, each in network,
-// mount and process namespaces of its own. docs/internals/testing.md#deployment-tests says what is real there and what is not.
+// `npm run test:deploy [-- RECIPE…]`: builds the image from the packed package, and runs the
+// recipes of deploy/, each in network, mount and process namespaces of its own.
+// docs/internals/testing.md#deployment-tests says what is real there and what is not.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// Writes the reference page of errors from the tables in `src/base/errors.ts` and `src/base/error-details.ts`.
+// Writes the reference page of errors from the tables in `src/base/errors.ts` and
+// `src/base/error-details.ts`.
 
 import { errorDetailNames, errorFields } from '../src/base/error-details.ts';
 import { type ErrorCode, errorCatalogue } from '../src/base/errors.ts';

@@ -1,4 +1,5 @@
-// `npm run fix`: what a program can mend: format, imports, simple lint, generated files, the lock file's gaps.
+// `npm run fix`: what a program can mend: format, imports, simple lint, generated files, the lock
+// file's gaps.
 
 import process from 'node:process';
 import { install, succeeds, tool } from './bootstrap.mjs';

@@ -1,4 +1,5 @@
-// The long form of the fuzzer: many inputs for every decoder, what came of them, the slowest and the largest call.
+// The long form of the fuzzer: many inputs for every decoder, what came of them, the slowest and
+// the largest call.
 //
 //   npm run fuzz -- [--inputs 1000000] [--seed N] [--only NAME,NAME] [--input NUMBER]
 //

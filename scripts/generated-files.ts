@@ -1,5 +1,6 @@
-// Writes the files that are made from others: `node scripts/generated-files.ts [--check] [PREFIX]`. With `--check` it
-// writes nothing and says which files are out of date; PREFIX limits it to paths that begin so.
+// Writes the files that are made from others: `node scripts/generated-files.ts [--check] [PREFIX]`.
+// With `--check` it writes nothing and says which files are out of date; PREFIX limits it to paths
+// that begin so.
 
 import { spawnSync } from 'node:child_process';
 import {

@@ -1,4 +1,5 @@
-// Writes the table in `docs/reference/metrics.md` from that in the code. The rest of the page is written by hand.
+// Writes the table in `docs/reference/metrics.md` from that in the code. The rest of the page is
+// written by hand.
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';

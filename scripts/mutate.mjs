@@ -1,6 +1,6 @@
-// `npm run mutate -- src/raft/quorum.ts [files]`: changes the files in many small ways, in a copy, and runs their tests
-// with each change. One that no test notices is a missing assertion. Stryker is installed when it is first needed: too
-// large for everybody who installs the tools.
+// `npm run mutate -- src/raft/quorum.ts [files]`: changes the files in many small ways, in a copy,
+// and runs their tests with each change. One that no test notices is a missing assertion. Stryker
+// is installed when it is first needed: too large for everybody who installs the tools.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, globSync, mkdirSync, writeFileSync } from 'node:fs';
@@ -29,7 +29,8 @@ if (!existsSync(program)) {
   if (status !== 0) process.exit(1);
 }
 
-// The tests beside the files are quick. Where there are none the core's other tests run, without the long random ones.
+// The tests beside the files are quick. Where there are none the core's other tests run, without
+// the long random ones.
 const beside = files.map((file) => file.replace(/\.ts$/, '.test.ts'));
 const isTested = beside.every((file) => existsSync(path.join(root, file)));
 const others = globSync(['src/raft/*.test.ts', 'test/paper/*.test.ts'], { cwd: root }).filter(
@@ -38,8 +39,9 @@ const others = globSync(['src/raft/*.test.ts', 'test/paper/*.test.ts'], { cwd: r
 const tests = isTested ? beside : others;
 const config = path.join(folder, 'stryker.json');
 const command = [nodePath(), '--test', '--test-isolation=none', '--test-reporter=dot', ...tests];
-// Some changes make a loop endless. The system ends it when it has used this much of a processor: unlike a timeout, that
-// mistakes no test for endless on a busy machine, and leaves nothing behind when this script is killed.
+// Some changes make a loop endless. The system ends it when it has used this much of a processor:
+// unlike a timeout, that mistakes no test for endless on a busy machine, and leaves nothing behind
+// when this script is killed.
 const cpuSecondsMax = isTested ? 10 : 60;
 const isWindows = process.platform === 'win32';
 const limit = isWindows ? '' : `ulimit -t ${cpuSecondsMax}; exec `;

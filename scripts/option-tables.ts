@@ -1,6 +1,6 @@
-// Writes the tables of the library's options in the reference pages. The meaning of an option is the
-// comment of its field in the public type. Its valid values and its default come from its row in the
-// option table, and are also written at the end of that comment, where editors show them.
+// Writes the tables of the library's options in the reference pages. The meaning of an option is
+// the comment of its field in the public type. Its valid values and its default come from its row
+// in the option table, and are also written at the end of that comment, where editors show them.
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -105,7 +105,8 @@ export function optionTableFiles(): Map<string, string> {
 
 /**
  * Reads the comment of an option, which is `MEANING Range: …. Default: ….`, and renews its last two
- * parts in `text`. A default that the table does not have as a plain value keeps the comment's words.
+ * parts in `text`. A default that the table does not have as a plain value keeps the comment's
+ * words.
  */
 function describe(
   text: string,

@@ -1,4 +1,5 @@
-// Writes the tables of options in `docs/reference/cli.md` from the rows in `src/server`. The rest of the page is written by hand.
+// Writes the tables of options in `docs/reference/cli.md` from the rows in `src/server`. The rest
+// of the page is written by hand.
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';

@@ -1,5 +1,6 @@
-// Checks that each piece of a node's state is written only by its owner (ARCHITECTURE.md, "Owners").
-// The compiler cannot tell, because it lets a `readonly` view be passed where the mutable type is expected.
+// Checks that each piece of a node's state is written only by its owner (ARCHITECTURE.md,
+// "Owners"). The compiler cannot tell, because it lets a `readonly` view be passed where the
+// mutable type is expected.
 
 import path from 'node:path';
 import process from 'node:process';
@@ -56,7 +57,9 @@ function holdsState(file: string): boolean {
   return !file.startsWith('..') && /(?:^|\/)(?:state|context|peers|genesis-record)[/.]/.test(file);
 }
 
-/** For example, `replica/apply` for both `replica/apply/applier.ts` and `replica/state/apply.ts`. */
+/**
+ * For example, `replica/apply` for both `replica/apply/applier.ts` and `replica/state/apply.ts`.
+ */
 function partOf(file: string): string {
   const [layer = '', first, second] = file.replace(/\.ts$/, '').split('/');
   if (first === undefined) return 'wiring';
@@ -64,7 +67,10 @@ function partOf(file: string): string {
   return `${layer}/${first === 'state' ? second : first}`;
 }
 
-/** An owner that the path does not tell is named with `@owner`: on the field, on its type, or at the head of its file. */
+/**
+ * An owner that the path does not tell is named with `@owner`: on the field, on its type, or at the
+ * head of its file.
+ */
 function taggedOwner(field: Node): string | undefined {
   const { text } = field.getSourceFile();
   for (let node: Node | undefined = field; node !== undefined; node = node.parent) {

@@ -1,7 +1,8 @@
-// `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno …]`: npm installs the package as users do, from a packed
-// file, with its optional packages and without, and from Git. There the README's cluster runs on the oldest version of Node.js
-// that `engines` admits and on the newest of each line since, and a larger program with each toolchain. Node.js and the
-// toolchains are packages too, and stay in `.kommander/`.
+// `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno …]`: npm installs the package
+// as users do, from a packed file, with its optional packages and without, and from Git. There the
+// README's cluster runs on the oldest version of Node.js that `engines` admits and on the newest of
+// each line since, and a larger program with each toolchain. Node.js and the toolchains are
+// packages too, and stay in `.kommander/`.
 
 import { spawnSync } from 'node:child_process';
 import {
@@ -21,7 +22,9 @@ import { readmeOutput, readmeProgram } from '../test/support/packed-package.ts';
 import { root } from '../test/support/pages.ts';
 import { problemsWith, toolchains, toolVersions } from '../test/support/toolchains.ts';
 
-/** What an installation from Git may download: packed files, and the registry's lists of versions. */
+/**
+ * What an installation from Git may download: packed files, and the registry's lists of versions.
+ */
 const downloadBytesMax = 100_000_000;
 const quiet = ['--no-audit', '--no-fund', '--loglevel=error'];
 

@@ -1,5 +1,6 @@
-// Cuts the power of a whole cluster under load, again and again, and looks whether every acknowledged write is there: each
-// node runs on a volume of its own, which the kernel shuts down without a flush. Linux, with root and loop devices.
+// Cuts the power of a whole cluster under load, again and again, and looks whether every
+// acknowledged write is there: each node runs on a volume of its own, which the kernel shuts down
+// without a flush. Linux, with root and loop devices.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -49,7 +50,10 @@ if (args.help) {
   }
 }
 
-/** Runs the rounds of one engine. @returns whether it has lost nothing, and every node started again */
+/**
+ * Runs the rounds of one engine.
+ * @returns whether it has lost nothing, and every node started again
+ */
 async function isProof(engine: string): Promise<boolean> {
   const directory = mkdtempSync(join(tmpdir(), `kommander-power-${engine}-`));
   const random = seededRandom(args.seed);
@@ -104,8 +108,9 @@ function summaryOf(engine: string, { tally, writers }: Cluster, lostCount: numbe
 }
 
 /**
- * This process goes on in a mount namespace of its own. The volumes are unmounted with its last process, even when it is
- * killed; and no other namespace has a copy of the mounts, which would keep a dead volume from being read anew.
+ * This process goes on in a mount namespace of its own. The volumes are unmounted with its last
+ * process, even when it is killed; and no other namespace has a copy of the mounts, which would
+ * keep a dead volume from being read anew.
  */
 function enterNamespace(): void {
   if (process.getuid?.() !== 0) giveUp('this user is not root');

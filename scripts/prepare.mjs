@@ -1,5 +1,6 @@
-// What npm runs after an installation in this folder, and before it packs it: also in the temporary clone of whoever
-// installs the package from Git. Only `prepack` may install, so that `npm ci` does not call itself.
+// What npm runs after an installation in this folder, and before it packs it: also in the temporary
+// clone of whoever installs the package from Git. Only `prepack` may install, so that `npm ci` does
+// not call itself.
 
 import process from 'node:process';
 import { build, compile, hasCompiler, note } from './bootstrap.mjs';

@@ -1,5 +1,6 @@
-// Records what member c of a real cluster gets and says over gRPC: votes, heartbeats, appends, a write that is passed on,
-// reads, a snapshot, and its own leadership. Tests play the file to later versions, so one is kept per protocol version.
+// Records what member c of a real cluster gets and says over gRPC: votes, heartbeats, appends, a
+// write that is passed on, reads, a snapshot, and its own leadership. Tests play the file to later
+// versions, so one is kept per protocol version.
 //
 //   node scripts/record-session.ts test/fixtures/protocol-1.ndjson
 

@@ -1,4 +1,5 @@
-// Runs a TypeScript file of this project: `node scripts/run.mjs FILE [arguments]`. Installs if needed; nothing is built.
+// Runs a TypeScript file of this project: `node scripts/run.mjs FILE [arguments]`. Installs if
+// needed; nothing is built.
 
 import process from 'node:process';
 import { become, fail, install } from './bootstrap.mjs';

@@ -1,6 +1,7 @@
-// `npm run seeded-bugs`: does the simulator find what it should? Runs it with the known bugs of `test/seeded-bugs/`, one at a
-// time, each with the seed that is written down for it. One that is not found with that seed is looked for with others: a
-// change of the sources may have moved it. One that is not found at all is a missing check.
+// `npm run seeded-bugs`: does the simulator find what it should? Runs it with the known bugs of
+// `test/seeded-bugs/`, one at a time, each with the seed that is written down for it. One that is
+// not found with that seed is looked for with others: a change of the sources may have moved it.
+// One that is not found at all is a missing check.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';

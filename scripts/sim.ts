@@ -1,5 +1,6 @@
-// `npm run sim`: runs seeds of the simulator and says which ones break a rule. Everything that a run does follows from
-// its seed and profile, so that the command in a report repeats it. The last line is `seeds N, steps M, violations V`.
+// `npm run sim`: runs seeds of the simulator and says which ones break a rule. Everything that a
+// run does follows from its seed and profile, so that the command in a report repeats it. The last
+// line is `seeds N, steps M, violations V`.
 
 import { fork } from 'node:child_process';
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// `npm start`: installs and builds if needed, then runs the demo cluster. Arguments are those of `kommander demo`.
+// `npm start`: installs and builds if needed, then runs the demo cluster. Arguments are those of
+// `kommander demo`.
 
 import process from 'node:process';
 import { become, build } from './bootstrap.mjs';

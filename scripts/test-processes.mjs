@@ -1,19 +1,23 @@
-// Which test files run in one process. Each process loads the sources that it tests, which takes longer than most test files
-// do: those of one folder load about the same, and share it. Plain JavaScript for Node 20, like all that `npm test` needs first.
+// Which test files run in one process. Each process loads the sources that it tests, which takes
+// longer than most test files do: those of one folder load about the same, and share it. Plain
+// JavaScript for Node 20, like all that `npm test` needs first.
 
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { root } from './bootstrap.mjs';
 
-/** Folders whose test files leave nothing behind in their process. The others start processes, or measure their own. */
+/**
+ * Folders whose test files leave nothing behind in their process. The others start processes, or
+ * measure their own.
+ */
 const sharingFolders = ['src', 'test/cli', 'test/node', 'test/paper'];
 /** More would leave a processor without work at the end of a run. */
 const filesPerProcess = 10;
 
 /**
- * All test files, from the project's root: those that have a process for themselves, and one file for each process that others
- * share, which imports them.
+ * All test files, from the project's root: those that have a process for themselves, and one file
+ * for each process that others share, which imports them.
  *
  * @returns {readonly string[]}
  */

@@ -1,6 +1,7 @@
-// Ends test processes that hang. Node's runner fails a test that times out, but then waits for its process, which whatever the
-// test left behind keeps alive. This runs in the runner (--test-global-setup), so it also ends a process in an endless loop.
-// Unlike --test-force-exit it cannot cut a run short unnoticed: what it ends has failed.
+// Ends test processes that hang. Node's runner fails a test that times out, but then waits for its
+// process, which whatever the test left behind keeps alive. This runs in the runner
+// (--test-global-setup), so it also ends a process in an endless loop. Unlike --test-force-exit it
+// cannot cut a run short unnoticed: what it ends has failed.
 
 import { spawnSync } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';

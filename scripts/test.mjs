@@ -1,6 +1,6 @@
-// `npm test [-- file or pattern …] [-- --test-option …]`: installs and builds if needed, then runs Node's test runner,
-// whose own closing lines are the last ones. `npm run soak` is the same at full size (`test/support/test-size.ts`), from a
-// new seed each time.
+// `npm test [-- file or pattern …] [-- --test-option …]`: installs and builds if needed, then runs
+// Node's test runner, whose own closing lines are the last ones. `npm run soak` is the same at full
+// size (`test/support/test-size.ts`), from a new seed each time.
 
 import { availableParallelism } from 'node:os';
 import path from 'node:path';
@@ -16,13 +16,14 @@ const args = process.argv.slice(isSoak ? 3 : 2);
 const options = args.filter((arg) => arg.startsWith('--'));
 const patterns = args.filter((arg) => !arg.startsWith('--'));
 
-// Every test file and every node of a test is a process that loads the same sources: compiled once, each starts in half
-// the time.
+// Every test file and every node of a test is a process that loads the same sources: compiled once,
+// each starts in half the time.
 process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');
 
 /** Milliseconds for one test. */
 const timeoutMs = isSoak ? 7_200_000 : 120_000;
-// Room for a test that times out, and for its clean-up. No prefix: servers refuse unknown KOMMANDER_ variables.
+// Room for a test that times out, and for its clean-up. No prefix: servers refuse unknown
+// KOMMANDER_ variables.
 process.env.TEST_HANG_MS ??= String(timeoutMs + 180_000);
 
 if (isSoak) {

@@ -1,5 +1,5 @@
-// Upgrades clusters of real processes node by node under load: forward, back and forward again, from every release and with
-// every engine. It needs the history of the repository.
+// Upgrades clusters of real processes node by node under load: forward, back and forward again,
+// from every release and with every engine. It needs the history of the repository.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

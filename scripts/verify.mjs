@@ -1,5 +1,5 @@
-// `npm run verify`: the gate. It reads and judges, it mends nothing (`npm run fix` does); all steps run, so that one
-// look shows everything.
+// `npm run verify`: the gate. It reads and judges, it mends nothing (`npm run fix` does); all steps
+// run, so that one look shows everything.
 
 import process from 'node:process';
 import { install, note, succeeds, tool } from './bootstrap.mjs';

@@ -1,5 +1,6 @@
-// The public API of `kommander`. Adapters are modules of their own (`kommander/wal/rocksdb`, …), so that nobody loads
-// what nobody uses. Nothing inside `src/` imports this file except the server and the recipes.
+// The public API of `kommander`. Adapters are modules of their own (`kommander/wal/rocksdb`, …), so
+// that nobody loads what nobody uses. Nothing inside `src/` imports this file except the server and
+// the recipes.
 
 export type { ErrorDetailsOf } from './base/error-details.ts';
 export {

@@ -1,5 +1,6 @@
-// Real nodes with the key-value machine, and clients that have nothing but the published .proto files, or not even these:
-// what they write and read, what is refused, and that no node is harmed by it.
+// Real nodes with the key-value machine, and clients that have nothing but the published .proto
+// files, or not even these: what they write and read, what is refused, and that no node is harmed
+// by it.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -1,5 +1,5 @@
-// `kommander/client` with real servers: in Node.js while answers are lost and the leader is killed, and in a browser. The
-// browser loads the built package: `npm test` builds first.
+// `kommander/client` with real servers: in Node.js while answers are lost and the leader is killed,
+// and in a browser. The browser loads the built package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -216,7 +216,7 @@ test('the client runs in a browser, on the pages of a named origin', {
   const report = Promise.withResolvers<unknown>();
   const origin = await listening(t, (asked, response) => {
     if (asked.method === 'POST') return report.resolve(json(asked));
-    const file = /^\/\w+\/[\w-]+\.js$/.exec(asked.url ?? '')?.[0];
+    const file = /^(?:\/[\w-]+)+\.js$/.exec(asked.url ?? '')?.[0];
     response.setHeader('content-type', `text/${file ? 'javascript' : 'html'}; charset=utf-8`);
     if (file)
       readFile(path.join(root, 'dist', file)).then((text) => response.end(text), report.reject);

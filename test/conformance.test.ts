@@ -1,5 +1,5 @@
-// The conformance data of etcd/raft, replayed against the core, and the rules of the harness that replays it: what
-// counts, what is ignored, and that a wrong expectation fails.
+// The conformance data of etcd/raft, replayed against the core, and the rules of the harness that
+// replays it: what counts, what is ignored, and that a wrong expectation fails.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -33,7 +33,10 @@ function runMain(...args: readonly string[]): { status: number | null; lines: re
   return { status, lines: stdout.trimEnd().split('\n') };
 }
 
-/** Every directive of these files has one separator line, so this is their number, found without the parser. */
+/**
+ * Every directive of these files has one separator line, so this is their number, found without the
+ * parser.
+ */
 function separatorCount(folder: string): number {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' });
   const texts = files.filter((file) => file.endsWith('.txt'));
@@ -42,7 +45,10 @@ function separatorCount(folder: string): number {
     .filter((line) => line === '----').length;
 }
 
-/** A folder with the three kinds of scenarios; each kind has one trivial file unless `files` says otherwise. */
+/**
+ * A folder with the three kinds of scenarios; each kind has one trivial file unless `files` says
+ * otherwise.
+ */
 function withFolder(files: Readonly<Record<string, string>>, use: (folder: string) => void): void {
   const folder = mkdtempSync(join(tmpdir(), 'conformance-'));
   try {

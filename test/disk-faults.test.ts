@@ -35,7 +35,10 @@ import { freePorts } from './support/ports.ts';
 
 interface Engine {
   readonly wal: string;
-  /** What it leaves free by default: where a server notices that its disk is full. Absent: only at the very end. */
+  /**
+   * What it leaves free by default: where a server notices that its disk is full. Absent: only at
+   * the very end.
+   */
   readonly reserveMebibytes?: number;
 }
 
@@ -66,7 +69,10 @@ function greedySegments(path: string): Wal {
 }
 
 const mebibyte = 1_048_576;
-/** Free space beyond the reserve of the engine until `fill` takes it. RocksDB allocates 74 of it ahead. */
+/**
+ * Free space beyond the reserve of the engine until `fill` takes it. RocksDB allocates 74 of it
+ * ahead.
+ */
 const roomMebibytes = 160;
 
 async function status(node: ServerPlace): Promise<StatusJson> {
@@ -190,7 +196,8 @@ for (const { wal, reserveMebibytes } of engines) {
     assert.ok(node !== undefined);
     await writeKeys(node, 'before', 20);
     disk.fill(fullBytes);
-    // The write that finds out waits for room as long as its time lasts, and is written when there is some.
+    // The write that finds out waits for room as long as its time lasts, and is written when there
+    // is some.
     const first = fetch(`${node.url}/v1/kv/first`, { method: 'PUT', body: 'first' });
     await eventually('the server knows that its disk is full', async () => {
       return (await status(node)).diskFull;
@@ -349,7 +356,8 @@ async function slowSyncs(t: TestContext, nodes: ThreeNodes): Promise<void> {
   await writeKeys(b, 'while-slow', 20);
   await tracer.end();
   await eventually('a follows', async () => (await statusOf(a.url))?.state === 'running');
-  // An engine that syncs on the thread of the node stops its clock as well: then others do not wait to be asked.
+  // An engine that syncs on the thread of the node stops its clock as well: then others do not wait
+  // to be asked.
   const why = /"(?:leadership-given-away|timer-late)"/;
   await eventually('a says why', () => why.test(a.stderr));
   await assertKeys(a, 'while-slow', 20);

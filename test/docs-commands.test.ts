@@ -1,5 +1,6 @@
-// Commands of the documentation are executed: the ```sh run fences of a guide are one session of a shell, and the ```text
-// output behind one of them is what it prints, … for anything. Like the README's test, it runs the built package.
+// Commands of the documentation are executed: the
+// ```sh run fences of a guide are one session of a shell, and the ```text output behind one of them
+// is what it prints, … for anything. Like the README's test, it runs the built package.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -96,7 +97,10 @@ function isLike(printed: string, shown: string): boolean {
   return at <= printed.length && printed.endsWith(last);
 }
 
-/** Runs commands as one session of a shell that knows `kommander`, and ends whatever they leave behind. */
+/**
+ * Runs commands as one session of a shell that knows `kommander`, and ends whatever they leave
+ * behind.
+ */
 async function runShell(directory: string, commands: string): Promise<string> {
   const command = path.join(directory, 'kommander');
   const program = path.join(root, 'dist/server/main.js');

@@ -1,8 +1,9 @@
-// The programs of the documentation run. In a guide, a fence ```ts run is code that runs: all of them on one page are
-// one program, in their order, until ```ts run new begins another. The ```text output fences are what it prints.
-// A fence ```ts file=NAME is a file
-// that a test of its own runs. (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built
-// package: `npm test` builds first.
+// The programs of the documentation run. In a guide, a fence
+// ```ts run is code that runs: all of them on one page are one program, in their order, until ```ts
+// run new begins another. The ```text output fences are what it prints. A fence ```ts file=NAME is
+// a file that a test of its own runs.
+// (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built package: `npm
+// test` builds first.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -126,7 +127,10 @@ async function answer(url: string, method: string): Promise<string> {
   }
 }
 
-/** A client that keeps its connection, and always has requests under way. Resolves with the first answer. */
+/**
+ * A client that keeps its connection, and always has requests under way. Resolves with the first
+ * answer.
+ */
 async function keepBusy(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
   const request = 'GET / HTTP/1.1\r\nhost: localhost\r\n\r\n';

@@ -1,5 +1,6 @@
-// The documentation agrees with the code: links lead somewhere, and tables name what the code has. That its programs run is
-// shown by docs-programs.test.ts and docs-commands.test.ts, that its examples compile by docs-examples.test.ts.
+// The documentation agrees with the code: links lead somewhere, and tables name what the code has.
+// That its programs run is shown by docs-programs.test.ts and docs-commands.test.ts, that its
+// examples compile by docs-examples.test.ts.
 
 import assert from 'node:assert/strict';
 import { existsSync, globSync } from 'node:fs';
@@ -209,7 +210,10 @@ test('the page of the log format shows a run that is one, and every kind of key'
   for (const key of Object.values(metaKeys)) assert.ok(page.includes(`\`${key}\``), key);
 });
 
-/** A heading, or what `start` finds, and all that follows up to the next heading of its rank or a higher one. */
+/**
+ * A heading, or what `start` finds, and all that follows up to the next heading of its rank or a
+ * higher one.
+ */
 function section(markdown: string, start: string | RegExp): string {
   const at = typeof start === 'string' ? markdown.indexOf(start) : markdown.search(start);
   assert.ok(at >= 0, `there is a section ${String(start)}`);
@@ -221,7 +225,10 @@ function section(markdown: string, start: string | RegExp): string {
   return end < 0 ? rest : rest.slice(0, bodyAt + end);
 }
 
-/** Rows of the tables of a section: cells by the name in the first one. Several names share a row with commas. */
+/**
+ * Rows of the tables of a section: cells by the name in the first one. Several names share a row
+ * with commas.
+ */
 function rowsOf(markdown: string): Map<string, string[]> {
   const rows = new Map<string, string[]>();
   for (const line of markdown.split('\n')) {

@@ -1,5 +1,6 @@
-// A cluster goes on committing while a process attacks the ports of all its nodes in every way that it knows, throws out every
-// attacker, and holds no more memory afterwards. `HOSTILE_ROUNDS=100` makes it long.
+// A cluster goes on committing while a process attacks the ports of all its nodes in every way that
+// it knows, throws out every attacker, and holds no more memory afterwards. `HOSTILE_ROUNDS=100`
+// makes it long.
 
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';

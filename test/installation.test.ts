@@ -1,4 +1,5 @@
-// What an installation asks of its user: the version of Node.js, and the packages that npm fetches to compile it from Git.
+// What an installation asks of its user: the version of Node.js, and the packages that npm fetches
+// to compile it from Git.
 
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';

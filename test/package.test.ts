@@ -1,6 +1,7 @@
-// The package as its users get it, on the oldest Node.js that it promises to run on: what is in it, that the README's
-// cluster runs as it stands there, with the optional packages and without, and that every kind of program finds the code
-// and its types. `npm run test:package` does the long version: npm, Git and newer versions of Node.js.
+// The package as its users get it, on the oldest Node.js that it promises to run on: what is in it,
+// that the README's cluster runs as it stands there, with the optional packages and without, and
+// that every kind of program finds the code and its types. `npm run test:package` does the long
+// version: npm, Git and newer versions of Node.js.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -113,7 +114,7 @@ test(
      all[0].openNode({}).catch((error) => console.log(error.stack));`,
     );
     assert.match(printed, new RegExp(`^${names.length}\\n`));
-    assert.match(printed, /at checkOptions \(.*kommander\/dist\/node\/options\.js:\d+:\d+\)/);
+    assert.match(printed, /at checkOptions \(.*kommander\/dist\/node\/shared\/options\.js:\d+:\d+\)/);
 
     // Nothing but the types of Node.js, which TypeScript programs for Node.js have.
     await symlink(

@@ -1,5 +1,5 @@
-// Nodes of different protocol versions understand each other: this build speaks to what version 1 said, byte for byte as
-// it was recorded, and clusters are upgraded node by node.
+// Nodes of different protocol versions understand each other: this build speaks to what version 1
+// said, byte for byte as it was recorded, and clusters are upgraded node by node.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -79,7 +79,10 @@ test('a node takes the place of one of version 1, and its peers notice nothing',
   }
 });
 
-/** What two nodes agreed on when they last connected, and how heartbeats came since: one by one, or in runs too. */
+/**
+ * What two nodes agreed on when they last connected, and how heartbeats came since: one by one, or
+ * in runs too.
+ */
 interface Conversation {
   readonly version: number;
   heartbeats: 'none' | 'single' | 'runs';

@@ -1,4 +1,5 @@
-// No declaration that users can reach has the type `any`. It reads the built package: `npm test` builds first.
+// No declaration that users can reach has the type `any`. It reads the built package: `npm test`
+// builds first.
 
 import assert from 'node:assert/strict';
 import path from 'node:path';

@@ -1,6 +1,6 @@
-// Registries behind TLS, as `rediss://`, `etcds://` and `consuls://` name them: nodes find each other in one whose authority
-// they know from NODE_EXTRA_CA_CERTS, and say nothing to one that they do not know. Redis and etcd are real servers, Consul
-// is a stand-in.
+// Registries behind TLS, as `rediss://`, `etcds://` and `consuls://` name them: nodes find each
+// other in one whose authority they know from NODE_EXTRA_CA_CERTS, and say nothing to one that they
+// do not know. Redis and etcd are real servers, Consul is a stand-in.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -1,6 +1,7 @@
-// What was released keeps working: a program written against a released version runs and compiles, directories that it
-// wrote open whole on every engine, and a cluster of it is replaced node by node under load. The releases, and the program
-// that checks all of this with processes, are not part of the project: whoever has them puts them beside it.
+// What was released keeps working: a program written against a released version runs and compiles,
+// directories that it wrote open whole on every engine, and a cluster of it is replaced node by
+// node under load. The releases, and the program that checks all of this with processes, are not
+// part of the project: whoever has them puts them beside it.
 
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -179,7 +180,8 @@ test(
     await writeKeys(d, 'after', 20);
     for (const nodeId of nodeIds) await assertKeys(d, `before-${nodeId}`, 20);
 
-    // The first backup was made by the release, and the last one by this version. Each restores that of the other.
+    // The first backup was made by the release, and the last one by this version. Each restores
+    // that of the other.
     for (const [name, entry] of [
       ['a', entryFile],
       ['c', released],

@@ -1,4 +1,5 @@
-// The seeded bugs fit the sources of today. That the simulator finds them is tested in simulation/seeded-bugs.test.ts.
+// The seeded bugs fit the sources of today. That the simulator finds them is tested in
+// simulation/seeded-bugs.test.ts.
 
 import assert from 'node:assert/strict';
 import { stripTypeScriptTypes } from 'node:module';

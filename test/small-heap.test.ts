@@ -1,4 +1,5 @@
-// With a real heap: a node refuses writes instead of aborting, starts again when it is full, and says what a smaller heap lacks.
+// With a real heap: a node refuses writes instead of aborting, starts again when it is full, and
+// says what a smaller heap lacks.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -14,7 +15,8 @@ for (const mode of ['plain', 'worker']) {
   test(`a ${mode} node whose state outgrows its heap lives, and takes writes again after deletes`, () =>
     inDirectory(async (directory) => {
       const run = async (step: string, heapMib: number): Promise<{ neededMib?: number }> => {
-        // With a young generation as large as the old one, V8 would do nothing but full collections.
+        // With a young generation as large as the old one, V8 would do nothing but full
+        // collections.
         const flags = [`--max-old-space-size=${heapMib}`, '--max-semi-space-size=2'];
         const words = [...flags, program, step, directory, mode];
         return JSON.parse((await promisify(execFile)(process.execPath, words)).stdout) as object;

@@ -1,5 +1,6 @@
-// Keeps the house: the rules of style and of who may import whom that no compiler or linter here checks. Each test lists
-// all offenders with file and line. An exception is written down below with its reason, and must still be needed.
+// Keeps the house: the rules of style and of who may import whom that no compiler or linter here
+// checks. Each test lists all offenders with file and line. An exception is written down below with
+// its reason, and must still be needed.
 
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -9,7 +10,10 @@ import { errorCatalogue } from '../src/base/errors.ts';
 
 const root = path.dirname(import.meta.dirname);
 
-/** Files and folders that may read the time, set timers or draw randomness outside of `src/time`, and why. */
+/**
+ * Files and folders that may read the time, set timers or draw randomness outside of `src/time`,
+ * and why.
+ */
 const timeExceptions: Readonly<Record<string, string>> = {
   'src/client/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
@@ -45,7 +49,10 @@ const publicEntries = Object.values(manifest.exports).flatMap(
   (target) => /^\.\/dist\/(.*)\.js$/.exec(target)?.[1] ?? [],
 );
 
-/** Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file, `client/protocol/` that folder. */
+/**
+ * Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file,
+ * `client/protocol/` that folder.
+ */
 const borders: Readonly<Record<string, readonly string[]>> = {
   base: [],
   raft: ['base'],
@@ -64,8 +71,9 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
   recipes: ['index'],
   dashboard: ['index', 'server'],
-  // The library only as users import it, and stores only through one file. The rest knows nothing of
-  // Raft: utilities, the clock, HTTP and TLS, and the format that the server shares with its client.
+  // The library only as users import it, and stores only through one file. The rest knows nothing
+  // of Raft: utilities, the clock, HTTP and TLS, and the format that the server shares with its
+  // client.
   server: [
     ...publicEntries,
     'offline/index',
@@ -356,7 +364,10 @@ function expectNone(offenders: readonly string[], what = 'offenders'): void {
   assert.ok(offenders.length === 0, `${offenders.length} ${what}:\n  ${offenders.join('\n  ')}`);
 }
 
-/** Fails with the offenders that no exception covers, and with the exceptions that nothing needs any more. */
+/**
+ * Fails with the offenders that no exception covers, and with the exceptions that nothing needs any
+ * more.
+ */
 function expectOnly(
   offenders: readonly string[],
   exceptions: Readonly<Record<string, string>>,

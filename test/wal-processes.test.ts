@@ -1,6 +1,6 @@
-// Real processes, the same for every durable engine: a writer is killed with SIGKILL at a random moment, again and again
-// on one directory, and what it had acknowledged must be there, whole and in order; a store that one process has open is
-// locked for others.
+// Real processes, the same for every durable engine: a writer is killed with SIGKILL at a random
+// moment, again and again on one directory, and what it had acknowledged must be there, whole and
+// in order; a store that one process has open is locked for others.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -39,7 +39,10 @@ function storeAt({ engine, path }: Place): Wal {
   return must(durableEngines[engine], 'the engine is in the table')(path);
 }
 
-/** Runs the writer from `firstBatch` on, kills it `lifeMs` after its first batch; the last batch that it acknowledged. */
+/**
+ * Runs the writer from `firstBatch` on, kills it `lifeMs` after its first batch; the last batch
+ * that it acknowledged.
+ */
 async function runWriter(
   { engine, path }: Place,
   life: { readonly firstBatch: number; readonly lifeMs: number },
@@ -74,8 +77,9 @@ async function runWriter(
 }
 
 /**
- * Opens the store and compares it with what the acknowledged batches, or one more, leave behind; the last batch in it.
- * The model has what was written before `firstBatch`, and is brought up to the store.
+ * Opens the store and compares it with what the acknowledged batches, or one more, leave behind;
+ * the last batch in it. The model has what was written before `firstBatch`, and is brought up to
+ * the store.
  */
 async function checkStore(
   place: Place,

@@ -1,5 +1,6 @@
-// The floor (`floor-replica.ts`) behind `node:http`, for the puts of `kommander/client`. It stores the body of a request and
-// makes up the answer. It has no keys and no sessions, and checks nothing.
+// The floor (`floor-replica.ts`) behind `node:http`, for the puts of `kommander/client`. It stores
+// the body of a request and makes up the answer. It has no keys and no sessions, and checks
+// nothing.
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { OutcomeLine } from '../../src/client/protocol/batch.ts';

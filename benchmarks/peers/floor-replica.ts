@@ -1,13 +1,16 @@
-// What a replicated write costs in Node.js without any consensus: a promise, its bytes over TCP, a write in place and an
-// `fdatasync` on every node, and an acknowledgement. There are no headers, checksums or partitions, and node 0 always leads.
-// A process is one replica. Its arguments are its number, its directory and the endpoints of all.
+// What a replicated write costs in Node.js without any consensus: a promise, its bytes over TCP, a
+// write in place and an `fdatasync` on every node, and an acknowledgement. There are no headers,
+// checksums or partitions, and node 0 always leads. A process is one replica. Its arguments are its
+// number, its directory and the endpoints of all.
 
 import { fdatasyncSync, openSync, writeSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 
-/** The log is a ring, written beforehand, so that a sync never waits for the file system's journal. */
+/**
+ * The log is a ring, written beforehand, so that a sync never waits for the file system's journal.
+ */
 const fileBytes = 16 << 20;
 const pageBytes = 4_096;
 const pieceBytesMax = 1 << 20;
@@ -26,7 +29,8 @@ let leader: Socket | undefined;
 export const isLeader: boolean = self === '0';
 export const synced = { bytes: 0, count: 0 };
 
-// Page by page: Linux would cache a larger write as one unit, which makes every change of it slower.
+// Page by page: Linux would cache a larger write as one unit, which makes every change of it
+// slower.
 for (let at = 0; at < fileBytes; at += pageBytes) writeSync(file, piece, 0, pageBytes);
 fdatasyncSync(file);
 if (isLeader) createServer(address, lead).listen(address);

@@ -1,4 +1,5 @@
-// The floor (`floor-replica.ts`) with callers in its leader. It speaks the protocol of `../support/peer-cluster.ts`.
+// The floor (`floor-replica.ts`) with callers in its leader. It speaks the protocol of
+// `../support/peer-cluster.ts`.
 
 import { randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';

@@ -1,5 +1,5 @@
-// The order of measurements. The clusters of all candidates run side by side and get the load in turn, so that each
-// warms up once, and the rounds that are compared lie seconds apart.
+// The order of measurements. The clusters of all candidates run side by side and get the load in
+// turn, so that each warms up once, and the rounds that are compared lie seconds apart.
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,7 +26,10 @@ const leadInMs = 200;
 /** The part of the warm-up that a further case on the same cluster gets. */
 const rewarmShare = 1 / 3;
 
-/** Measures `cases`, which have the same nodes and partitions, on one cluster of each candidate that can run them. */
+/**
+ * Measures `cases`, which have the same nodes and partitions, on one cluster of each candidate that
+ * can run them.
+ */
 export async function* alternate(
   candidates: readonly Candidate[],
   cases: Iterable<Case>,

@@ -1,4 +1,5 @@
-// The child's side of the channel to a benchmark: each request gets one reply, and the process ends with its parent.
+// The child's side of the channel to a benchmark: each request gets one reply, and the process ends
+// with its parent.
 
 import process from 'node:process';
 import type { ReplyMessage, RequestMessage, RequestTable } from './node-requests.ts';

@@ -1,4 +1,5 @@
-// A closed loop that only counts its calls. Timing each one would cost as much as a read that needs no message.
+// A closed loop that only counts its calls. Timing each one would cost as much as a read that needs
+// no message.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KommanderNode, ReadOptions } from '../../src/index.ts';

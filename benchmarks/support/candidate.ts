@@ -1,4 +1,5 @@
-// What the cluster benchmark needs of anything that it measures: a release of this library, or a peer.
+// What the cluster benchmark needs of anything that it measures: a release of this library, or a
+// peer.
 
 import type { Latencies } from './latencies.ts';
 
@@ -36,11 +37,16 @@ export interface RunningCluster extends AsyncDisposable {
   /** One for each node, the leader of partition 1 first. */
   readings(): Promise<readonly Reading[]>;
   stopLoad(): Promise<void>;
-  /** Starts V8's profiler; the result stops it, and writes files whose paths begin with `prefix`. */
+  /**
+   * Starts V8's profiler; the result stops it, and writes files whose paths begin with `prefix`.
+   */
   profile?(prefix: string): Promise<() => Promise<void>>;
 }
 
-/** What a process has done from its start to a moment of its own clock. Optional counts are not known of every candidate. */
+/**
+ * What a process has done from its start to a moment of its own clock. Optional counts are not
+ * known of every candidate.
+ */
 export interface Reading {
   readonly atMs: number;
   /** Of all threads, user and system. */

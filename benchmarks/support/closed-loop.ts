@@ -1,12 +1,19 @@
-// The load: callers inside the node's own process, as a service that embeds the library has them. Each begins its next
-// call as soon as the last one is answered, so that a fixed number is under way at any time.
+// The load: callers inside the node's own process, as a service that embeds the library has them.
+// Each begins its next call as soon as the last one is answered, so that a fixed number is under
+// way at any time.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { CallRecord } from './call-record.ts';
 
-/** Milliseconds before a caller continues after a failure, so that an outage does not become a busy loop. */
+/**
+ * Milliseconds before a caller continues after a failure, so that an outage does not become a busy
+ * loop.
+ */
 const failurePauseMs = 20;
-/** Callers that time their calls, evenly spread. They always have a call under way, so they miss no stall. */
+/**
+ * Callers that time their calls, evenly spread. They always have a call under way, so they miss no
+ * stall.
+ */
 const timedCallersMax = 64;
 
 export class ClosedLoop {

@@ -1,4 +1,5 @@
-// One node of the benchmark's cluster: a process that does what its parent asks (`node-requests.ts`) and ends with it.
+// One node of the benchmark's cluster: a process that does what its parent asks
+// (`node-requests.ts`) and ends with it.
 
 import { randomFillSync } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
@@ -169,7 +170,10 @@ function countEntries(entries: readonly CommittedEntry[]): void {
 
 const countingMachine: StateMachine = { apply: countEntries };
 
-/** Its snapshot of 1 KiB holds its count, so that a node that was sent one has still counted every entry. */
+/**
+ * Its snapshot of 1 KiB holds its count, so that a node that was sent one has still counted every
+ * entry.
+ */
 function snapshotMachine(): StateMachine {
   let count = 0;
   return {

@@ -1,5 +1,5 @@
-// Node processes on loopback, and the questions to them. A process that ends before it was asked to, or an answer
-// that does not come, fails the benchmark.
+// Node processes on loopback, and the questions to them. A process that ends before it was asked
+// to, or an answer that does not come, fails the benchmark.
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process';
 import { globSync } from 'node:fs';
@@ -18,7 +18,10 @@ const startAttemptsMax = 3;
 const root = join(import.meta.dirname, '../..');
 const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url));
 
-/** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
+/**
+ * Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not
+ * pay.
+ */
 export function compiledEntry(directory: string, source: string = sourceEntry): string {
   // Nothing imports the programs of threads.
   const threads = globSync(join(root, 'src/{wal,worker}/**/!(*.test).ts'));
@@ -148,8 +151,9 @@ export interface Cluster extends AsyncDisposable {
 }
 
 /**
- * Starts a cluster and waits until every partition has its leader. `await using` ends the processes. What fails on a
- * busy machine (a port that was taken meanwhile, a hand-over that took too long) is tried again.
+ * Starts a cluster and waits until every partition has its leader. `await using` ends the
+ * processes. What fails on a busy machine (a port that was taken meanwhile, a hand-over that took
+ * too long) is tried again.
  */
 export async function startCluster(options: ClusterOptions): Promise<Cluster> {
   for (let attempt = 1; ; attempt++) {

@@ -1,4 +1,5 @@
-// What the cluster benchmark prints of a case: the medians of each candidate's rounds, and how the candidates compare.
+// What the cluster benchmark prints of a case: the medians of each candidate's rounds, and how the
+// candidates compare.
 
 import { must } from '../../src/base/assert.ts';
 import { type Outcome, ourRounds } from './alternation.ts';

@@ -1,4 +1,5 @@
-// What pairs of alternating rounds say about two candidates. It claims a difference only if a sign test supports it.
+// What pairs of alternating rounds say about two candidates. It claims a difference only if a sign
+// test supports it.
 
 import { median } from './statistics.ts';
 

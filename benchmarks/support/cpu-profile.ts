@@ -1,6 +1,7 @@
-// Where the processor's time goes: the samples of a V8 profile, added up per function and per layer of the house. Self
-// time only: a function that waits for another one is not counted. Native code (RocksDB, sockets, checksums) counts for
-// the layer of the function that called it. A call that blocks the thread, as a sync does, counts like work.
+// Where the processor's time goes: the samples of a V8 profile, added up per function and per layer
+// of the house. Self time only: a function that waits for another one is not counted. Native code
+// (RocksDB, sockets, checksums) counts for the layer of the function that called it. A call that
+// blocks the thread, as a sync does, counts like work.
 
 import { readFileSync } from 'node:fs';
 

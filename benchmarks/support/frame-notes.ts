@@ -1,5 +1,6 @@
-// When the frames of a node were sent and when they arrived, noted around its transport. Frames carry a timestamp that
-// their sender gives out once, so that the notes of two processes can be put together; both read the machine's one clock.
+// When the frames of a node were sent and when they arrived, noted around its transport. Frames
+// carry a timestamp that their sender gives out once, so that the notes of two processes can be put
+// together; both read the machine's one clock.
 
 import { existsSync, readFileSync } from 'node:fs';
 import type { NodeId } from '../../src/index.ts';
@@ -14,7 +15,10 @@ export interface FrameNote {
   readonly timestamp: Timestamp;
   /** On the monotonic clock that all processes of the machine share. */
   readonly atMs: number;
-  /** Since the process began: how long its event loop's thread could have worked and had no core. Linux only, else 0. */
+  /**
+   * Since the process began: how long its event loop's thread could have worked and had no core.
+   * Linux only, else 0.
+   */
   readonly coreWaitMs: number;
   /** It holds a heartbeat of partition 1. */
   readonly isHeartbeat: boolean;

@@ -1,5 +1,6 @@
-// The nine cases by which the project's speed is judged, and their table. The goals are writes per second on two quiet
-// cores and a disk whose `fdatasync` takes 0.2 to 0.33 ms; on another machine only the ratios mean something.
+// The nine cases by which the project's speed is judged, and their table. The goals are writes per
+// second on two quiet cores and a disk whose `fdatasync` takes 0.2 to 0.33 ms; on another machine
+// only the ratios mean something.
 
 import { type Outcome, ourRounds } from './alternation.ts';
 import type { Case } from './candidate.ts';

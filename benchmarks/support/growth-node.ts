@@ -1,4 +1,5 @@
-// The process that `growth.ts` measures: one node of three, which answers the requests of its parent and watches its own event loop.
+// The process that `growth.ts` measures: one node of three, which answers the requests of its
+// parent and watches its own event loop.
 
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';

@@ -1,5 +1,6 @@
-// The two things that the benchmark `growth` fills, behind one interface: a typed machine with Maps, and the key-value server.
-// Both get the same pairs, in a scattered order, from inside their process: a client would take a third of the cores.
+// The two things that the benchmark `growth` fills, behind one interface: a typed machine with
+// Maps, and the key-value server. Both get the same pairs, in a scattered order, from inside their
+// process: a client would take a third of the cores.
 
 import { decode, encode } from '../../src/base/codec.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
@@ -29,8 +30,8 @@ export interface GrowthStore {
 export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<GrowthStore>> = {
   async typed({ nodeId, members, path }) {
     const machine = defineMachine({
-      // V8 enlarges a Map in one step, which takes a second for four million entries. These 100 have different
-      // sizes, so that they do not all grow with the same command.
+      // V8 enlarges a Map in one step, which takes a second for four million entries. These 100
+      // have different sizes, so that they do not all grow with the same command.
       initial: () => Array.from({ length: 100 }, () => new Map<string, string>()),
       apply(maps, pairs: readonly (readonly [string, string])[]) {
         for (const [key, value] of pairs)

@@ -1,4 +1,5 @@
-// One row of the benchmark `growth`: starts three processes, fills them, lets them make a checkpoint, and restarts one.
+// One row of the benchmark `growth`: starts three processes, fills them, lets them make a
+// checkpoint, and restarts one.
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +25,10 @@ interface GrowthCase {
 }
 
 export interface GrowthFigures extends Pauses {
-  /** Of the process that has led the filling. Those per key leave out what it had while it was empty. */
+  /**
+   * Of the process that has led the filling. Those per key leave out what it had while it was
+   * empty.
+   */
   readonly residentBytes: number;
   readonly residentBytesPerKey: number;
   readonly heapBytesPerKey: number;

@@ -1,5 +1,5 @@
-// The clusters of the HTTP benchmark: three processes each, on loopback, with their stores on the same disk and their default
-// settings. All answer a write when a quorum has synced it.
+// The clusters of the HTTP benchmark: three processes each, on loopback, with their stores on the
+// same disk and their default settings. All answer a write when a quorum has synced it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,9 +1,12 @@
-// Latencies as counts in buckets that are 2.2 % wide, so that those of several processes and rounds can be added.
-// The drivers in `peers/` use the same buckets.
+// Latencies as counts in buckets that are 2.2 % wide, so that those of several processes and rounds
+// can be added. The drivers in `peers/` use the same buckets.
 
 import { rounded, sum } from './statistics.ts';
 
-/** Bucket n counts the calls that took 2^(n / 32) µs or a little longer. The outer two take all that is beyond. */
+/**
+ * Bucket n counts the calls that took 2^(n / 32) µs or a little longer. The outer two take all that
+ * is beyond.
+ */
 export type Latencies = readonly number[];
 
 const bucketsPerDoubling = 32;
@@ -24,7 +27,9 @@ export function mergeLatencies(parts: readonly Latencies[]): Latencies {
   return noLatencies().map((_, at) => sum(parts.map((part) => part[at] ?? 0)));
 }
 
-/** The time within which `share` (above 0, up to 1) of the calls were answered; NaN without calls. */
+/**
+ * The time within which `share` (above 0, up to 1) of the calls were answered; NaN without calls.
+ */
 export function quantileMs(latencies: Latencies, share: number): number {
   let leftCount = sum(latencies) * share;
   for (const [at, count] of latencies.entries()) {

@@ -1,4 +1,5 @@
-// This library as a candidate of the cluster benchmark: which node makes which calls, and what is read from the nodes.
+// This library as a candidate of the cluster benchmark: which node makes which calls, and what is
+// read from the nodes.
 
 import { mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';

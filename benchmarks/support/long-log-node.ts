@@ -1,4 +1,5 @@
-// The process that `long-log.ts` measures: one node, alone in its cluster. It prints its figures as JSON.
+// The process that `long-log.ts` measures: one node, alone in its cluster. It prints its figures as
+// JSON.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { assert, must } from '../../src/base/assert.ts';

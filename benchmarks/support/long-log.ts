@@ -1,5 +1,6 @@
-// Measures nodes with long logs. A node creates the store; its last entry is then repeated through the log store
-// alone, which is much faster than through a node; and a new process starts on the result.
+// Measures nodes with long logs. A node creates the store; its last entry is then repeated through
+// the log store alone, which is much faster than through a node; and a new process starts on the
+// result.
 
 import { execFile } from 'node:child_process';
 import { readdirSync, rmSync, statSync } from 'node:fs';
@@ -49,7 +50,10 @@ export interface NodeFigures {
 
 const entriesPerBatch = 4_096;
 
-/** Yields the figures for each length. Its store is in `directory`, and is removed before the next one. */
+/**
+ * Yields the figures for each length. Its store is in `directory`, and is removed before the next
+ * one.
+ */
 export async function* measureLongLog(
   directory: string,
   entryCounts: readonly number[],

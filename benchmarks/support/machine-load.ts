@@ -1,4 +1,5 @@
-// The machine of a measurement, and the share of it that other processes used, which makes figures unreliable.
+// The machine of a measurement, and the share of it that other processes used, which makes figures
+// unreliable.
 
 import { availableParallelism, cpus } from 'node:os';
 import { Worker } from 'node:worker_threads';

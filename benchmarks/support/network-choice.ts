@@ -1,5 +1,5 @@
-// Which transport the nodes of a benchmark send with, and how they authenticate: the choices of the command line,
-// and the certificates and secrets that belong to them.
+// Which transport the nodes of a benchmark send with, and how they authenticate: the choices of the
+// command line, and the certificates and secrets that belong to them.
 
 import { join } from 'node:path';
 import type { NodeId } from '../../src/index.ts';
@@ -32,7 +32,10 @@ export function transportOf(
   return transport === 'rest' ? restTransport(all) : grpcTransport(all);
 }
 
-/** Writes the certificates of `nodes` below `directory`, when `kind` needs any; gives the options of each node. */
+/**
+ * Writes the certificates of `nodes` below `directory`, when `kind` needs any; gives the options of
+ * each node.
+ */
 export async function securityOf(
   kind: SecurityKind,
   { directory, nodes }: { readonly directory: string; readonly nodes: readonly NodeId[] },

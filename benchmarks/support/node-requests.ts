@@ -1,5 +1,5 @@
-// What the benchmark asks of the node processes that it starts, and what they answer: plain values that travel over the
-// channel between a process and its child. One request has one answer.
+// What the benchmark asks of the node processes that it starts, and what they answer: plain values
+// that travel over the channel between a process and its child. One request has one answer.
 
 import type { Endpoint, LogIndex, NodeId, PartitionId, WalStats } from '../../src/index.ts';
 import type { RateRequest } from './call-rate.ts';
@@ -19,7 +19,10 @@ export interface OpenRequest {
   readonly wal: WalEngine;
   /** Directory of the log store; not used by `memory`. */
   readonly path: string;
-  /** Bytes of the table that a partition's state machine keeps; 0: it keeps nothing and has no snapshot. */
+  /**
+   * Bytes of the table that a partition's state machine keeps; 0: it keeps nothing and has no
+   * snapshot.
+   */
   readonly tableBytes: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots: boolean;
@@ -92,7 +95,10 @@ export interface NodeRequests {
   };
   callRate: { readonly request: RateRequest; readonly reply: number };
   startLoad: { readonly request: LoadRequest; readonly reply: undefined };
-  /** Writes entries of so many bytes to the table of partition 1 at a steady rate; calls are counted anew. */
+  /**
+   * Writes entries of so many bytes to the table of partition 1 at a steady rate; calls are counted
+   * anew.
+   */
   startSteadyLoad: {
     readonly request: { readonly perSecond: number; readonly bytes: number };
     readonly reply: undefined;

@@ -1,5 +1,5 @@
-// One node of `one-write.ts`. It notes when entries pass its ports. For each number of milliseconds that its parent sends,
-// it waits so long, and answers with the moments of that time.
+// One node of `one-write.ts`. It notes when entries pass its ports. For each number of milliseconds
+// that its parent sends, it waits so long, and answers with the moments of that time.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';

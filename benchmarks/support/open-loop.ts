@@ -1,12 +1,16 @@
-// A steady load: calls are due at fixed moments, whether earlier ones are answered or not, and a call's latency counts
-// from the moment when it was due. So a stall of this process, or of the node, is seen by every call that fell into it.
+// A steady load: calls are due at fixed moments, whether earlier ones are answered or not, and a
+// call's latency counts from the moment when it was due. So a stall of this process, or of the
+// node, is seen by every call that fell into it.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { CallRecord } from './call-record.ts';
 
 /** Calls that are timed, evenly spread. */
 const timedPerSecondMax = 10_000;
-/** Further calls begin late, which their latency shows. Refusals would cost the process more than the calls. */
+/**
+ * Further calls begin late, which their latency shows. Refusals would cost the process more than
+ * the calls.
+ */
 const underWayMax = 16_384;
 
 export class OpenLoop {

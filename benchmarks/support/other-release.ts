@@ -1,4 +1,5 @@
-// Builds another release of the library under this benchmark's own program of the nodes, so that only the library differs.
+// Builds another release of the library under this benchmark's own program of the nodes, so that
+// only the library differs.
 
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';

@@ -1,6 +1,7 @@
-// A cluster of another implementation. Each node is a driver, started as `PROGRAM INDEX DIRECTORY ENDPOINT…`, which
-// answers every line of its input with a `PeerReading` as one line of JSON, and ends with its input. The lines are
-// `read`, and `load IN_FLIGHT BYTES`, which starts so many callers, or with 0 lets them end.
+// A cluster of another implementation. Each node is a driver, started as
+// `PROGRAM INDEX DIRECTORY ENDPOINT…`, which answers every line of its input with a `PeerReading`
+// as one line of JSON, and ends with its input. The lines are `read`, and `load IN_FLIGHT BYTES`,
+// which starts so many callers, or with 0 lets them end.
 
 import { spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// The other implementations that the cluster benchmark can run, and how their drivers in `../peers/` are built from
-// Debian's packages. Nothing is downloaded.
+// The other implementations that the cluster benchmark can run, and how their drivers in
+// `../peers/` are built from Debian's packages. Nothing is downloaded.
 
 import { spawnSync } from 'node:child_process';
 import { join, resolve } from 'node:path';

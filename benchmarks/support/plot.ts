@@ -1,5 +1,5 @@
-// Draws a curve as a small SVG file: panels side by side over the same values of x. The picture brings its own
-// background, light or dark as the reader prefers, so it can be read on any page.
+// Draws a curve as a small SVG file: panels side by side over the same values of x. The picture
+// brings its own background, light or dark as the reader prefers, so it can be read on any page.
 
 import { must } from '../../src/base/assert.ts';
 

@@ -1,5 +1,6 @@
-// What the disk itself costs: a small append and its `fdatasync`, again and again, by one process and without anything
-// else. A commit cannot be faster, and other machines' figures can be compared by it.
+// What the disk itself costs: a small append and its `fdatasync`, again and again, by one process
+// and without anything else. A commit cannot be faster, and other machines' figures can be compared
+// by it.
 
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
-// A follower that was away while the others wrote and compacted their logs, and that gets a snapshot when it is back.
+// A follower that was away while the others wrote and compacted their logs, and that gets a
+// snapshot when it is back.
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +21,10 @@ export interface Absence {
   readonly compactedCountMin: number;
 }
 
-/** Ends a follower, and has the others write and compact what it would need; gives the seconds of the writing. */
+/**
+ * Ends a follower, and has the others write and compact what it would need; gives the seconds of
+ * the writing.
+ */
 export async function leaveBehind(
   cluster: Cluster,
   { leader, away, entryCount, compactedCountMin }: Absence,
@@ -43,7 +47,9 @@ export async function leaveBehind(
   return Number(seconds.toPrecision(3));
 }
 
-/** Opens the node of a process that was restarted; resolves when it has applied what the leader had. */
+/**
+ * Opens the node of a process that was restarted; resolves when it has applied what the leader had.
+ */
 export async function comeBack(
   cluster: Cluster,
   { leader, back }: { readonly leader: NodeProcess; readonly back: NodeProcess },
@@ -69,7 +75,10 @@ export async function checkTables({ nodes }: Cluster): Promise<void> {
     throw new Error(`the nodes have different states: ${checksums.join(', ')}`);
 }
 
-/** Writes what the processors of `nodes` did during `work` to `NODE.cpuprofile` below `directory`, if there is one. */
+/**
+ * Writes what the processors of `nodes` did during `work` to `NODE.cpuprofile` below `directory`,
+ * if there is one.
+ */
 export async function profiled<T>(
   nodes: readonly NodeProcess[],
   directory: string | undefined,

@@ -1,5 +1,6 @@
-// One round of the cluster benchmark: a load on a running cluster, and what its processes and their disk did for it.
-// Rates are made of two readings of each process on its own clock, so that a late answer does not distort them.
+// One round of the cluster benchmark: a load on a running cluster, and what its processes and their
+// disk did for it. Rates are made of two readings of each process on its own clock, so that a late
+// answer does not distort them.
 
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -56,7 +57,8 @@ export async function measureRound(
   timing: Timing,
 ): Promise<Round> {
   const { warmUpMs, measureMs, profileDirectory } = timing;
-  // Bytes are counted from rest to rest: the kernel's counts cannot be taken at the moment of a reading.
+  // Bytes are counted from rest to rest: the kernel's counts cannot be taken at the moment of a
+  // reading.
   const [first, takeTraffic] = [await cluster.readings(), watchTraffic(cluster)];
   await cluster.startLoad(asked);
   await pause(warmUpMs);

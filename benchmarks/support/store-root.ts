@@ -1,12 +1,14 @@
-// Where benchmarks with several processes keep their stores: a directory of each run, below the current one, which is on
-// a disk where the system's temporary directory may be in memory.
+// Where benchmarks with several processes keep their stores: a directory of each run, below the
+// current one, which is on a disk where the system's temporary directory may be in memory.
 
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 
 const parent = join('.kommander', 'bench');
 
-/** Runs `work` with a directory that is removed at the end, also when the process is told to end. */
+/**
+ * Runs `work` with a directory that is removed at the end, also when the process is told to end.
+ */
 export async function withStoreRoot<T>(
   benchmark: string,
   work: (root: string) => Promise<T>,

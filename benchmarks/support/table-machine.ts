@@ -1,11 +1,15 @@
-// A state machine with a large state: a table of slots of equal size, in blocks. Its snapshot is of one moment while
-// entries are still applied: a block that the snapshot has not returned yet is copied before it changes.
+// A state machine with a large state: a table of slots of equal size, in blocks. Its snapshot is of
+// one moment while entries are still applied: a block that the snapshot has not returned yet is
+// copied before it changes.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../src/base/assert.ts';
 import type { CommittedEntry, SnapshotData, StateMachine } from '../../src/index.ts';
 
-/** Bytes of an entry's data, at least: the number of the slot, and what comes into it. The rest is ignored. */
+/**
+ * Bytes of an entry's data, at least: the number of the slot, and what comes into it. The rest is
+ * ignored.
+ */
 export const tableEntryBytes = 64;
 const slotBytes = tableEntryBytes - 4;
 const slotsPerBlock = 1_024;

@@ -1,5 +1,5 @@
-// The bytes that a cluster has sent and stored, as Linux counts them, and so in the same way for every candidate.
-// A figure that the system does not give is NaN.
+// The bytes that a cluster has sent and stored, as Linux counts them, and so in the same way for
+// every candidate. A figure that the system does not give is NaN.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
@@ -7,7 +7,10 @@ import type { RunningCluster } from './candidate.ts';
 import { sum } from './statistics.ts';
 
 export interface Traffic {
-  /** TCP payload between the nodes. NaN if a connection was closed meanwhile, for its count goes with it. */
+  /**
+   * TCP payload between the nodes. NaN if a connection was closed meanwhile, for its count goes
+   * with it.
+   */
   readonly sentBytes: number;
   /** Written past the page cache, or made dirty in it, where a large page counts whole. */
   readonly diskBytes: number;

@@ -1,5 +1,5 @@
-// Assertions check the invariants of this program, in production too. A failed one is a bug of this program, never bad
-// input: that gets a typed `KommanderError` (errors.ts).
+// Assertions check the invariants of this program, in production too. A failed one is a bug of this
+// program, never bad input: that gets a typed `KommanderError` (errors.ts).
 
 import { recogniseCopies } from './copies.ts';
 

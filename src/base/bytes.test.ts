@@ -1,5 +1,5 @@
-// Binary records: what was written is read back, the encoded form is golden, and a reader of foreign bytes either reads
-// or throws one typed error; it never reads beyond its end.
+// Binary records: what was written is read back, the encoded form is golden, and a reader of
+// foreign bytes either reads or throws one typed error; it never reads beyond its end.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,10 +1,13 @@
-// Reading and writing of binary records: little-endian fixed integers, LEB128 varints (as in Protocol Buffers),
-// UTF-8 text. Every read is checked against the end of the buffer.
+// Reading and writing of binary records: little-endian fixed integers, LEB128 varints (as in
+// Protocol Buffers), UTF-8 text. Every read is checked against the end of the buffer.
 
 import { assert } from './assert.ts';
 import { recogniseCopies } from './copies.ts';
 
-/** Thrown by `ByteReader` when the bytes do not have the expected format. Callers turn it into a typed error. */
+/**
+ * Thrown by `ByteReader` when the bytes do not have the expected format. Callers turn it into a
+ * typed error.
+ */
 export class MalformedBytesError extends Error {
   override readonly name = 'MalformedBytesError';
 }
@@ -15,7 +18,10 @@ const slabBytes = 1_024;
 let slab = new ArrayBuffer(0);
 let slabUsed = 0;
 
-/** New bytes. Short ones share their buffer with others, since a buffer costs ten times as much as a view. */
+/**
+ * New bytes. Short ones share their buffer with others, since a buffer costs ten times as much as a
+ * view.
+ */
 export function zeroBytes(length: number): Uint8Array {
   if (length === 0 || length > slabBytes / 4) return new Uint8Array(length);
   if (slabUsed + length > slab.byteLength) {
@@ -288,7 +294,10 @@ export function writeUint53(target: Uint8Array, offset: number, value: number): 
   writeUint32(target, offset + 4, Math.floor(value / 0x1_0000_0000));
 }
 
-/** The safe integer in the 8 bytes at `offset`, which must exist. @throws MalformedBytesError above 2^53 - 1 */
+/**
+ * The safe integer in the 8 bytes at `offset`, which must exist.
+ * @throws MalformedBytesError above 2^53 - 1
+ */
 export function readUint53(bytes: Uint8Array, offset: number): number {
   const value = tryReadUint53(bytes, offset);
   if (value === undefined) throw new MalformedBytesError('integer above 2^53 - 1');
@@ -314,7 +323,10 @@ export function readUint32(bytes: Uint8Array, offset: number): number {
   );
 }
 
-/** Writes `text` if it is ASCII, without the allocation of an encoder. There must be room for one byte per character. */
+/**
+ * Writes `text` if it is ASCII, without the allocation of an encoder. There must be room for one
+ * byte per character.
+ */
 export function tryWriteAscii(target: Uint8Array, offset: number, text: string): boolean {
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);

@@ -1,5 +1,6 @@
-// Describes a binary format once for both directions, for values that are rare enough to be built from parts. Fields are
-// written in the order of their description, without names: a format that is stored or sent must never be reordered.
+// Describes a binary format once for both directions, for values that are rare enough to be built
+// from parts. Fields are written in the order of their description, without names: a format that is
+// stored or sent must never be reordered.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from './bytes.ts';
 

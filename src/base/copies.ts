@@ -4,7 +4,8 @@
 // share these keys, so a key needs a new name if the shape of its objects changes.
 
 /**
- * Makes `instanceof` of a class true also for instances of the same class in other copies. Subclasses are not affected.
+ * Makes `instanceof` of a class true also for instances of the same class in other copies.
+ * Subclasses are not affected.
  *
  * @param name stated, because a minifier renames classes
  */

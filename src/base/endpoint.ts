@@ -1,5 +1,5 @@
-// Checks node ids and endpoints (`host:port`, `[IPv6 address]:port`) that users write. They are checked on input, so that
-// other code can rely on them. Whether the host exists is not checked.
+// Checks node ids and endpoints (`host:port`, `[IPv6 address]:port`) that users write. They are
+// checked on input, so that other code can rely on them. Whether the host exists is not checked.
 
 import { KommanderError } from './errors.ts';
 
@@ -68,7 +68,10 @@ export function isLoopbackHost(host: string): boolean {
   );
 }
 
-/** Whether a valid endpoint stands for all addresses of a machine: a node can listen there, but cannot be called. */
+/**
+ * Whether a valid endpoint stands for all addresses of a machine: a node can listen there, but
+ * cannot be called.
+ */
 export function isWildcardEndpoint(endpoint: string): boolean {
   return /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(endpoint);
 }
@@ -81,7 +84,10 @@ export function isNodeId(text: string): boolean {
   return /^[A-Za-z0-9._-]{1,64}$/.test(text);
 }
 
-/** A host name of 1 to 253 characters, or an IPv4 address: a name that ends in a number can only be an address. */
+/**
+ * A host name of 1 to 253 characters, or an IPv4 address: a name that ends in a number can only be
+ * an address.
+ */
 function isHostName(host: string): boolean {
   if (host.length > 253) return false;
   const labels = host.split('.');
@@ -99,7 +105,10 @@ function isIpv4Address(host: string): boolean {
   );
 }
 
-/** Eight groups, some of which `::` may replace. The last two may be an IPv4 address, and a zone may follow. */
+/**
+ * Eight groups, some of which `::` may replace. The last two may be an IPv4 address, and a zone may
+ * follow.
+ */
 function isIpv6Address(host: string): boolean {
   const match = /^([0-9A-Fa-f:.]{2,45})(?:%[A-Za-z0-9._-]{1,32})?$/.exec(host);
   if (match === null) return false;

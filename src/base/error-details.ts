@@ -1,5 +1,5 @@
-// The details of errors: the fields of each code, and the meaning of each field. The types of `details` and the reference
-// page are generated from these two tables.
+// The details of errors: the fields of each code, and the meaning of each field. The types of
+// `details` and the reference page are generated from these two tables.
 
 /** Type and meaning of every field. A field means the same with every code. */
 export const errorFields = {
@@ -90,8 +90,8 @@ export const errorFields = {
 } as const;
 
 /**
- * The fields of each code. A field with `?` may be absent. `to=toIndex` is the field `toIndex` under the name
- * `to`.
+ * The fields of each code. A field with `?` may be absent. `to=toIndex` is the field `toIndex`
+ * under the name `to`.
  */
 export const errorDetailNames = {
   INVALID_OPTION: ['option', 'value?'],

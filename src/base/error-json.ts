@@ -1,4 +1,5 @@
-// Errors as JSON. `JSON.stringify` alone leaves out the message and the cause, because they are not enumerable.
+// Errors as JSON. `JSON.stringify` alone leaves out the message and the cause, because they are not
+// enumerable.
 
 /** How many levels of causes are shown. The limit also ends a cycle. */
 export const causeDepthMax = 8;
@@ -28,7 +29,10 @@ export function errorJson(error: Error, depthMax: number = causeDepthMax): Recor
   };
 }
 
-/** The same error with a hidden `toJSON`, unless it has one. A frozen error gets a stand-in that inherits from it. */
+/**
+ * The same error with a hidden `toJSON`, unless it has one. A frozen error gets a stand-in that
+ * inherits from it.
+ */
 export function withJsonForm(error: Error): Error {
   if ('toJSON' in error) return error;
   const holder = Object.isExtensible(error) ? error : (Object.create(error) as Error);
@@ -36,7 +40,10 @@ export function withJsonForm(error: Error): Error {
   return Object.defineProperty(holder, 'toJSON', { value, configurable: true, writable: true });
 }
 
-/** Primitives, and lists and plain objects of them. Other objects, such as a socket, are large or lead back to the error. */
+/**
+ * Primitives, and lists and plain objects of them. Other objects, such as a socket, are large or
+ * lead back to the error.
+ */
 function plain(value: unknown, depth: number = plainDepthMax): unknown {
   if (typeof value === 'bigint') return String(value);
   if (typeof value !== 'object' || value === null || value instanceof Date) return value;

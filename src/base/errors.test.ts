@@ -1,4 +1,5 @@
-// What the compiler knows of the details of errors. `@ts-expect-error` fails the type check when a line compiles.
+// What the compiler knows of the details of errors. `@ts-expect-error` fails the type check when a
+// line compiles.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

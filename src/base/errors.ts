@@ -1,6 +1,7 @@
-// The one error class of this library and its catalogue. The catalogue is data: `docs/reference/errors.md` is written
-// from it and from `error-details.ts`. `retryable` says whether trying again can help, and `mayHaveCommitted`
-// whether the failed write may still take effect.
+// The one error class of this library and its catalogue. The catalogue is data:
+// `docs/reference/errors.md` is written from it and from `error-details.ts`. `retryable` says
+// whether trying again can help, and `mayHaveCommitted` whether the failed write may still take
+// effect.
 
 import { recogniseCopies } from './copies.ts';
 import type { ErrorDetailsOf, errorDetailNames } from './error-details.ts';
@@ -536,7 +537,9 @@ export function withoutEffect(error: KommanderError): KommanderError {
   return new FreeKommanderError(error.message, { code, details, cause, mayHaveCommitted: false });
 }
 
-/** Whether `error` is a `KommanderError`, of `code` when it is given, which also types its details. */
+/**
+ * Whether `error` is a `KommanderError`, of `code` when it is given, which also types its details.
+ */
 export function isKommanderError<Code extends ErrorCode>(
   error: unknown,
   code: Code,

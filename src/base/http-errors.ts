@@ -1,5 +1,5 @@
-// Errors over HTTP: the status of each error code, and the JSON body that all errors share. The table is exhaustive, so
-// that a new code does not compile without a status.
+// Errors over HTTP: the status of each error code, and the JSON body that all errors share. The
+// table is exhaustive, so that a new code does not compile without a status.
 
 import { type ErrorCode, type ErrorDetails, KommanderError } from './errors.ts';
 import { harmless } from './shown-json.ts';
@@ -120,7 +120,10 @@ export interface HttpErrorBody {
   readonly details: ErrorDetails;
 }
 
-/** The error that a client gets. An error that is not a `KommanderError` is a bug, whose text only the log shows. */
+/**
+ * The error that a client gets. An error that is not a `KommanderError` is a bug, whose text only
+ * the log shows.
+ */
 export function clientError(error: unknown): KommanderError {
   if (error instanceof KommanderError) return error;
   return new KommanderError('the server met an unexpected error; its log has the details', {

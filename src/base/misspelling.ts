@@ -8,8 +8,8 @@ const knownUnit = /(?<=[a-z])(?:Ms|Bytes|Ticks)$/;
 const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes|[kmg]i?b|ticks)$/;
 
 /**
- * The known name that `name` was meant to be: equal apart from case, `_` and `-`, without its unit or with another one,
- * or with a slip of the finger (one from 5 letters, two from 10).
+ * The known name that `name` was meant to be: equal apart from case, `_` and `-`, without its unit
+ * or with another one, or with a slip of the finger (one from 5 letters, two from 10).
  *
  * @returns undefined if `name` is known itself, or resembles no known name
  */
@@ -28,7 +28,10 @@ function folded(name: string): string {
   return name.toLowerCase().replace(/[-_ ]/g, '');
 }
 
-/** Infinity if `given` is another word. A wrong unit counts half, so that a name which is equal wins. */
+/**
+ * Infinity if `given` is another word. A wrong unit counts half, so that a name which is equal
+ * wins.
+ */
 function slipsTo(candidate: string, given: string): number {
   const whole = folded(candidate);
   const stem = folded(candidate.replace(knownUnit, ''));
@@ -43,7 +46,9 @@ function toleratedSlips(word: string, given: string): number {
   return Number.POSITIVE_INFINITY;
 }
 
-/** A slip adds, drops or replaces a letter, or swaps two neighbours. The recursion is `slips` deep. */
+/**
+ * A slip adds, drops or replaces a letter, or swaps two neighbours. The recursion is `slips` deep.
+ */
 function isWithin(word: string, given: string, slips: number): boolean {
   if (word === given) return true;
   if (slips === 0 || Math.abs(word.length - given.length) > slips) return false;

@@ -1,5 +1,6 @@
-// The limits and defaults of a node that `kommander serve` offers as flags. They are rows of the node's table of options, and
-// stand here because the command line needs them for its help, without loading the node.
+// The limits and defaults of a node that `kommander serve` offers as flags. They are rows of the
+// node's table of options, and stand here because the command line needs them for its help, without
+// loading the node.
 
 import { type ChoiceRule, type IntegerRule, timerMsMax } from './option-table.ts';
 import { ownGeneration } from './release.ts';

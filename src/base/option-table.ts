@@ -1,6 +1,7 @@
 // Every set of options has one table, with a row for each option: which values are valid, and the
-// default. The checks and their messages are made from the table here. `npm run generate` writes the
-// table's ranges and defaults into the reference pages and into the comments of the options' type.
+// default. The checks and their messages are made from the table here. `npm run generate` writes
+// the table's ranges and defaults into the reference pages and into the comments of the options'
+// type.
 
 import { isNodeId, nodeIdRule } from './endpoint.ts';
 import { invalidOption, type KommanderError } from './errors.ts';

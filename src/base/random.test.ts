@@ -1,4 +1,5 @@
-// The seeded source of randomness: equal seeds repeat a run exactly on every machine, so the streams are golden.
+// The seeded source of randomness: equal seeds repeat a run exactly on every machine, so the
+// streams are golden.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -73,7 +74,8 @@ describe('the seeded random source', () => {
 
   it('does not repeat itself soon', () => {
     const values = take(7, 10_000);
-    // Two equal ones among 10,000 of 2^32 are likely by chance in one of 86 streams; this one has none.
+    // Two equal ones among 10,000 of 2^32 are likely by chance in one of 86 streams; this one has
+    // none.
     assert.equal(new Set(values).size, values.length);
   });
 

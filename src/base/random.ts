@@ -1,5 +1,5 @@
-// Seeded randomness. Every random decision of a node uses it, so that the same seed repeats a run exactly. The generator
-// is xoshiro128** (Blackman and Vigna), seeded through splitmix32.
+// Seeded randomness. Every random decision of a node uses it, so that the same seed repeats a run
+// exactly. The generator is xoshiro128** (Blackman and Vigna), seeded through splitmix32.
 
 import { assert } from './assert.ts';
 
@@ -14,7 +14,8 @@ export interface Random {
 /** Opens a stream. `seed` is any safe integer. */
 export function seededRandom(seed: number): Random {
   assert(Number.isSafeInteger(seed), 'a seed is a safe integer');
-  // The upper half is spread out, so that neither -1 and 0 nor seeds with equal halves give the same stream.
+  // The upper half is spread out, so that neither -1 and 0 nor seeds with equal halves give the
+  // same stream.
   const nextSeed = splitmix32(seed ^ Math.imul(Math.floor(seed / 0x1_0000_0000), 0x9e37_79b1));
   let a = nextSeed();
   let b = nextSeed();

@@ -1,9 +1,13 @@
-// The version of this release. It is a constant because a bundler may leave package.json out; a test compares the two.
+// The version of this release. It is a constant because a bundler may leave package.json out; a
+// test compares the two.
 
 /** As in package.json. */
 export const releaseVersion = '0.1.0';
 
-/** Counts the releases that have brought features. Raise it with a new row in `node/peers/features.ts`. */
+/**
+ * Counts the releases that have brought features. Raise it with a new row in
+ * `node/peers/features.ts`.
+ */
 export const ownGeneration = 6;
 
 /** Versions of the protocol between nodes that this release supports, inclusive. */

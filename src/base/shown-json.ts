@@ -1,8 +1,8 @@
 // Shows values from outside in messages and lists: shortened, and without control characters.
 
 /**
- * Escapes characters that control a terminal or the direction of text, as JSON does; newlines and tabs stay. The meaning
- * of JSON text does not change.
+ * Escapes characters that control a terminal or the direction of text, as JSON does; newlines and
+ * tabs stay. The meaning of JSON text does not change.
  */
 export function harmless(text: string): string {
   return text.replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (character) =>

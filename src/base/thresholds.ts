@@ -1,5 +1,6 @@
-// The values at which a measurement becomes a finding, for a node's diagnosis and for `kommander doctor` alike.
-// docs/reference/findings.md and docs/operate/disks-and-memory.md state the same figures.
+// The values at which a measurement becomes a finding, for a node's diagnosis and for
+// `kommander doctor` alike. docs/reference/findings.md and docs/operate/disks-and-memory.md state
+// the same figures.
 
 export const thresholds = {
   slowSyncMs: 100,
@@ -27,10 +28,15 @@ export const thresholds = {
 export const memoryShares = {
   /** From here on, V8 aborts a process that spends most of its time on collections. */
   heapFull: 0.8,
-  /** The same for the heap together with what the state machines may need at once. V8 needs the rest for gaps in its pages. */
+  /**
+   * The same for the heap together with what the state machines may need at once. V8 needs the rest
+   * for gaps in its pages.
+   */
   heapWithSpareFull: 0.9,
   residentFull: 0.85,
-  /** A state is not restored beyond this. It is above the others, so that a full node starts again. */
+  /**
+   * A state is not restored beyond this. It is above the others, so that a full node starts again.
+   */
   lastSafe: 0.92,
 } as const;
 
@@ -38,15 +44,23 @@ export const memoryShares = {
 export const fullnessMarks = {
   /** A finding warns from here on. */
   nearlyFull: 0.8,
-  /** During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from here on. */
+  /**
+   * During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from
+   * here on.
+   */
   fullInSnapshot: 1.05,
-  /** The refusal of writes ends below this, so that it does not begin and end with every collection. */
+  /**
+   * The refusal of writes ends below this, so that it does not begin and end with every collection.
+   */
   relieved: 0.95,
 } as const;
 
 const mib = 1_048_576;
 
-/** Less than a tenth is free, but at most 5 GiB; on small disks 256 MiB or half, since RocksDB stops at 128 MiB. */
+/**
+ * Less than a tenth is free, but at most 5 GiB; on small disks 256 MiB or half, since RocksDB stops
+ * at 128 MiB.
+ */
 export function isNearlyFull({
   freeBytes,
   totalBytes,

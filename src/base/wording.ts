@@ -1,4 +1,5 @@
-// The words that a node's findings and the command line share: lists, amounts, and two pieces of advice.
+// The words that a node's findings and the command line share: lists, amounts, and two pieces of
+// advice.
 
 /** Names in a list, and lines of evidence of one kind. */
 const listedMax = 5;
@@ -31,7 +32,9 @@ export function twoVotersIn(partitionIds: readonly number[]): string | undefined
   );
 }
 
-/** The `Finding` for a node that lost its data. A server reports it too, before its node has opened. */
+/**
+ * The `Finding` for a node that lost its data. A server reports it too, before its node has opened.
+ */
 export function emptiedFinding(
   nodeId: string,
   evidence: readonly string[],

@@ -1,5 +1,5 @@
-// Reads text files that people write, in the encodings that editors and shells use: UTF-8 with or without a byte order
-// mark, and UTF-16 with one, as on Windows.
+// Reads text files that people write, in the encodings that editors and shells use: UTF-8 with or
+// without a byte order mark, and UTF-16 with one, as on Windows.
 
 import { MalformedBytesError } from './bytes.ts';
 
@@ -14,7 +14,8 @@ declare class TextDecoder {
 /**
  * The text of a file, without its byte order mark.
  *
- * @throws MalformedBytesError the encoding is another one; the message says what to do and quotes nothing of the file
+ * @throws MalformedBytesError the encoding is another one; the message says what to do and quotes
+ *   nothing of the file
  */
 export function writtenText(bytes: Uint8Array): string {
   try {
@@ -34,7 +35,9 @@ export function writtenAscii(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes), { fatal: false }).decode(bytes);
 }
 
-/** The text of a PEM file without empty lines and surrounding blanks, which OpenSSL does not accept. */
+/**
+ * The text of a PEM file without empty lines and surrounding blanks, which OpenSSL does not accept.
+ */
 export function writtenPem(bytes: Uint8Array): string {
   const lines = writtenAscii(bytes).split(/[\r\n]+/);
   return lines.map((line) => (line.trim() === '' ? '' : `${line.trim()}\n`)).join('');

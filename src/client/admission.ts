@@ -1,6 +1,7 @@
-// Paces the calls of a client, so that a burst uses up neither all requests and connections of a node nor all sessions of a
-// partition. Calls that wait for a sick partition must not hold up the others. So each second a few more are tried, and
-// if one of them succeeds in that second, the cluster is not overloaded and the older calls no longer count.
+// Paces the calls of a client, so that a burst uses up neither all requests and connections of a
+// node nor all sessions of a partition. Calls that wait for a sick partition must not hold up the
+// others. So each second a few more are tried, and if one of them succeeds in that second, the
+// cluster is not overloaded and the older calls no longer count.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -27,7 +28,10 @@ export interface Admission {
   callCount: number;
   period: Period;
   readonly waiting: Set<(period: Period) => void>;
-  /** Yields the call that has waited longest. The iterator is kept, because a new one would first skip all deleted entries of the set. */
+  /**
+   * Yields the call that has waited longest. The iterator is kept, because a new one would first
+   * skip all deleted entries of the set.
+   */
   readonly oldest: Iterator<(period: Period) => void, undefined>;
   /** Set while calls wait for the next period. */
   cancelAlarm: (() => void) | undefined;

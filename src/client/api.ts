@@ -40,14 +40,19 @@ export interface CallOptions {
 export interface GetOptions extends CallOptions {
   /** Default: `linearizable`. */
   readonly consistency?: 'linearizable' | 'lease' | 'bounded' | 'local' | undefined;
-  /** Required with `bounded`: the read sees every write that was acknowledged this long before it. */
+  /**
+   * Required with `bounded`: the read sees every write that was acknowledged this long before it.
+   */
   readonly maxStalenessMs?: number | undefined;
 }
 
 export interface WriteOptions extends CallOptions {
   /** Write only if this is the `index` of the key; 0: only if there is no such key. */
   readonly ifIndex?: number | undefined;
-  /** Makes the write take effect once over several calls or processes: 1 … 255 characters of printable ASCII. */
+  /**
+   * Makes the write take effect once over several calls or processes: 1 … 255 characters of
+   * printable ASCII.
+   */
   readonly idempotencyKey?: string | undefined;
 }
 
@@ -60,9 +65,15 @@ export interface ListOptions extends GetOptions {
 /** `timeoutMs` bounds each search for a server, not the watch. */
 export interface WatchOptions extends CallOptions {
   readonly prefix?: string | undefined;
-  /** The `revision` of an earlier event, after which to continue; `'0'`: from the first write. Default: from now. */
+  /**
+   * The `revision` of an earlier event, after which to continue; `'0'`: from the first write.
+   * Default: from now.
+   */
   readonly from?: string | undefined;
-  /** Whenever there is no revision to continue from, begin with `reset` and a `put` for each present key. */
+  /**
+   * Whenever there is no revision to continue from, begin with `reset` and a `put` for each present
+   * key.
+   */
   readonly list?: boolean | undefined;
 }
 
@@ -128,8 +139,8 @@ export interface ServerStatus {
 }
 
 /**
- * Every call tries the servers until its time-out, and fails with a `KommanderError`. A client holds nothing that has to be
- * closed.
+ * Every call tries the servers until its time-out, and fails with a `KommanderError`. A client
+ * holds nothing that has to be closed.
  */
 export interface Client {
   /** @returns undefined if there is no such key */
@@ -147,8 +158,8 @@ export interface Client {
   /** The keys in ascending order. Each page is a call of its own, made when it is needed. */
   list(options?: ListOptions): AsyncGenerator<ListedKey, void>;
   /**
-   * The changes of keys, each once, and in order for each key. It connects when the first event is asked for, and again after
-   * failures. Leave the loop or abort `signal` to end it.
+   * The changes of keys, each once, and in order for each key. It connects when the first event is
+   * asked for, and again after failures. Leave the loop or abort `signal` to end it.
    *
    * @throws REVISION_GONE the changes that it needs are no longer kept; never with `list`
    */

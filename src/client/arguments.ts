@@ -1,4 +1,5 @@
-// Checks of what callers give the client. Limits of the store are left to the server; this file checks only what would not reach the server as it was meant, such as a misspelt condition.
+// Checks of what callers give the client. Limits of the store are left to the server; this file
+// checks only what would not reach the server as it was meant, such as a misspelt condition.
 
 import { invalidArgument, invalidOption } from '../base/errors.ts';
 import {

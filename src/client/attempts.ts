@@ -1,5 +1,6 @@
-// One attempt of a call at one server: in a batch or in a request of its own, and without its idempotency key where the
-// cluster cannot take one. When to make which attempt is decided in calling.ts.
+// One attempt of a call at one server: in a batch or in a request of its own, and without its
+// idempotency key where the cluster cannot take one. When to make which attempt is decided in
+// calling.ts.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { Admission } from './admission.ts';
@@ -23,7 +24,10 @@ export interface Request<Result> {
   readonly path: (ageMs: number) => string;
   readonly headers?: () => Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
-  /** What to ask, without `headers`, where an earlier release refuses `path`, or a partition has no session left. Such a write is not safe to repeat. */
+  /**
+   * What to ask, without `headers`, where an earlier release refuses `path`, or a partition has no
+   * session left. Such a write is not safe to repeat.
+   */
   readonly plainPath?: (() => string) | undefined;
   /** The leader of this key is asked first. */
   readonly key?: string | undefined;
@@ -51,7 +55,10 @@ export interface Attempt {
   readonly ageMs: () => number;
   /** True until the attempt has its outcome, or its call has ended. */
   isRunning: boolean;
-  /** The attempt writes without an idempotency key, so no other attempt may be made unless this one fails without effect. */
+  /**
+   * The attempt writes without an idempotency key, so no other attempt may be made unless this one
+   * fails without effect.
+   */
   isUnsafe: boolean;
   /** The attempt's request is large, or the body of its answer is being read. */
   isTransferring: boolean;

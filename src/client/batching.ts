@@ -1,5 +1,6 @@
-// Attempts that begin in one turn of the event loop, for the same server and with the same token, share a request. Each keeps
-// its own outcome, time limit and signal. What to repeat is up to calling.ts.
+// Attempts that begin in one turn of the event loop, for the same server and with the same token,
+// share a request. Each keeps its own outcome, time limit and signal. What to repeat is up to
+// calling.ts.
 
 import { utf8Text } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -19,15 +20,19 @@ import { type Sending, send } from './sending.ts';
 import { noteLeader, type Server, type Servers } from './servers.ts';
 
 /**
- * The next batch gathers attempts until the previous batch has its first answer, but for at most this many milliseconds. Otherwise callers that go from
- * one leader to another would break up into ever smaller batches.
+ * The next batch gathers attempts until the previous batch has its first answer, but for at most
+ * this many milliseconds. Otherwise callers that go from one leader to another would break up into
+ * ever smaller batches.
  */
 export const gateMs = 10;
 /** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
 export const unbatchedMs = 60_000;
 /** Characters of a line of an answer: more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
-/** With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may redirect its path to `/v1/kv/`. */
+/**
+ * With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may
+ * redirect its path to `/v1/kv/`.
+ */
 const refusals: ReadonlySet<number> = new Set([
   301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
 ]);

@@ -1,6 +1,7 @@
-// One call of the client: its attempts at one server after the other, the pauses between the rounds, and the error with which
-// it ends. An attempt that takes long goes on beside the next one, so a silent server costs little time and a slow one can still
-// answer. An error says `mayHaveCommitted` if any attempt may have, not only the last one.
+// One call of the client: its attempts at one server after the other, the pauses between the
+// rounds, and the error with which it ends. An attempt that takes long goes on beside the next one,
+// so a silent server costs little time and a slow one can still answer. An error says
+// `mayHaveCommitted` if any attempt may have, not only the last one.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
@@ -27,9 +28,14 @@ interface Call<Result> extends Attempts<Result> {
 
 /** Milliseconds without any answer from a server after which the next one is asked too. */
 export const patienceMs = 1_000;
-/** A larger body may need all of a slow line, so a second attempt is not started beside it so soon. */
+/**
+ * A larger body may need all of a slow line, so a second attempt is not started beside it so soon.
+ */
 const smallBodyLengthMax = 65_536;
-/** With more calls under way, silence may come from the client's own load, which further attempts would multiply. */
+/**
+ * With more calls under way, silence may come from the client's own load, which further attempts
+ * would multiply.
+ */
 const impatientCallsMax = 64;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
@@ -96,7 +102,10 @@ function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
   return final !== undefined || isRefused || signal?.aborted === true;
 }
 
-/** A write without an idempotency key must be the only running attempt. So a write that finds no free session waits until its other attempts have ended. */
+/**
+ * A write without an idempotency key must be the only running attempt. So a write that finds no
+ * free session waits until its other attempts have ended.
+ */
 function mustWait<Result>({ open, reason }: Call<Result>): boolean {
   const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
   return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
@@ -126,7 +135,10 @@ function begin<Result>(call: Call<Result>, server: Server): Attempt {
   return attempt;
 }
 
-/** Resolves when the attempt has ended, its server is silent, or it has had its share of the call's time. */
+/**
+ * Resolves when the attempt has ended, its server is silent, or it has had its share of the call's
+ * time.
+ */
 async function waitFor<Result>(call: Call<Result>, attempt: Attempt): Promise<void> {
   const { server } = attempt;
   const serverCount = call.caller.servers.all.length;
@@ -146,7 +158,10 @@ async function waitFor<Result>(call: Call<Result>, attempt: Attempt): Promise<vo
   if (attempt.ageMs() >= hangMsMin) noteFailure(server);
 }
 
-/** @returns true when an attempt has ended; false after `limitMs`, or if there is a limit and the signal fires */
+/**
+ * @returns true when an attempt has ended; false after `limitMs`, or if there is a limit and the
+ *   signal fires
+ */
 function nextEnd<Result>(call: Call<Result>, limitMs?: number): Promise<boolean> {
   return new Promise((resolve) => {
     const wake = (hasEnded: boolean): void => {

@@ -1,5 +1,5 @@
-// The decisions of the client, against scripted servers: whom it asks, what it repeats, and what its errors promise.
-// Real servers are in test/client-servers.test.ts.
+// The decisions of the client, against scripted servers: whom it asks, what it repeats, and what
+// its errors promise. Real servers are in test/client-servers.test.ts.
 
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';

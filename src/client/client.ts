@@ -1,4 +1,5 @@
-// Puts a client together from its options. Nothing is sent before its first call, and nothing between calls.
+// Puts a client together from its options. Nothing is sent before its first call, and nothing
+// between calls.
 
 import { isKommanderError } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
@@ -10,7 +11,10 @@ import { serversAt } from './servers.ts';
 import { watchKeys } from './watching.ts';
 import { type Writer, writeOnce } from './writing.ts';
 
-/** A client of the cluster at `urls`. Keep it: it learns where the leaders are. @throws INVALID_OPTION */
+/**
+ * A client of the cluster at `urls`. Keep it: it learns where the leaders are.
+ * @throws INVALID_OPTION
+ */
 export function createClient(clientOptions: ClientOptions): Client {
   checkOptions(clientOptions, clientOptionTable);
   const { urls, batch, ...settings } = settingsOf(clientOptionTable, clientOptions);

@@ -1,18 +1,26 @@
-// Reads server-sent events in the form that a node sends: lines end with LF, and an event has one line of data.
+// Reads server-sent events in the form that a node sends: lines end with LF, and an event has one
+// line of data.
 
 import { KommanderError } from '../base/errors.ts';
 import { noAnswer } from './protocol/answers.ts';
 import { alarm } from './runtime.ts';
 
-/** Milliseconds without a byte after which a connection counts as lost. A node sends some every ten seconds. */
+/**
+ * Milliseconds without a byte after which a connection counts as lost. A node sends some every ten
+ * seconds.
+ */
 export const silenceMsMax = 25_000;
-/** Characters of a line, or of the events that wait for their revision. The largest value takes 6 Mi as JSON. */
+/**
+ * Characters of a line, or of the events that wait for their revision. The largest value takes 6 Mi
+ * as JSON.
+ */
 export const heldCharsMax = 16_777_216;
 
 export type SentEvent = Partial<Record<'event' | 'id' | 'data', string>>;
 
 /**
- * The complete events of a stream, until it ends, falls silent or is aborted. It reads no further than its consumer asks.
+ * The complete events of a stream, until it ends, falls silent or is aborted. It reads no further
+ * than its consumer asks.
  *
  * @throws OUTCOME_UNKNOWN the connection broke
  * @throws MALFORMED_MESSAGE

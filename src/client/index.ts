@@ -1,5 +1,5 @@
-// `kommander/client`: the key-value store of `kommander serve`, for programs that run no node. It needs only what browsers,
-// edge runtimes and Node.js have in common.
+// `kommander/client`: the key-value store of `kommander serve`, for programs that run no node. It
+// needs only what browsers, edge runtimes and Node.js have in common.
 
 export {
   type ErrorCode,

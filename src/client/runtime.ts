@@ -1,6 +1,10 @@
-// Time and randomness of the client, from the web platform. Its timers keep a process alive: a caller waits for each of them.
+// Time and randomness of the client, from the web platform. Its timers keep a process alive: a
+// caller waits for each of them.
 
-/** Returns a function for the milliseconds since now. They include a suspension of the machine, which only the wall clock sees. */
+/**
+ * Returns a function for the milliseconds since now. They include a suspension of the machine,
+ * which only the wall clock sees.
+ */
 export function stopwatch(): () => number {
   const wallMs = Date.now();
   const monotonicMs = performance.now();
@@ -39,7 +43,10 @@ export function pause(delayMs: number, signal: AbortSignal | undefined): Promise
 let lastFetch: unknown;
 let isFetchOfNode = false;
 
-/** Whether the global `fetch` is that of Node.js. One that a test or a framework has put in its place must see every call. */
+/**
+ * Whether the global `fetch` is that of Node.js. One that a test or a framework has put in its
+ * place must see every call.
+ */
 export function hasFetchOfNode(): boolean {
   if (globalThis.fetch !== lastFetch) {
     lastFetch = globalThis.fetch;
@@ -50,7 +57,10 @@ export function hasFetchOfNode(): boolean {
 
 const { setImmediate } = globalThis as { setImmediate?: (callback: () => void) => void };
 
-/** In Node.js, calls back after all I/O events of this turn, each of which may begin a call. Elsewhere, after the running code. */
+/**
+ * In Node.js, calls back after all I/O events of this turn, each of which may begin a call.
+ * Elsewhere, after the running code.
+ */
 export function afterTurn(callback: () => void): void {
   if (setImmediate && hasFetchOfNode()) setImmediate(callback);
   else queueMicrotask(callback);

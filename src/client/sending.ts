@@ -1,6 +1,7 @@
-// Sends one HTTP request. `fetch` does that everywhere, but in Node.js its web streams cost more than the server's whole work.
-// There the request goes straight to the dispatcher beneath `fetch`, so connections, proxies, certificates and tracing stay those
-// that the program has set up for `fetch`.
+// Sends one HTTP request. `fetch` does that everywhere, but in Node.js its web streams cost more
+// than the server's whole work. There the request goes straight to the dispatcher beneath `fetch`,
+// so connections, proxies, certificates and tracing stay those that the program has set up for
+// `fetch`.
 
 import { ByteWriter } from '../base/bytes.ts';
 import type { ClientOptions } from './api.ts';
@@ -26,7 +27,10 @@ export interface Sending {
   readonly abort: (reason: Error) => void;
 }
 
-/** Version 1 of the interface that all copies of undici in a process share. Node.js sets it at the first `fetch`. */
+/**
+ * Version 1 of the interface that all copies of undici in a process share. Node.js sets it at the
+ * first `fetch`.
+ */
 const dispatcherKey = Symbol.for('undici.globalDispatcher.1');
 
 interface Dispatcher {

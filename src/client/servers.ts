@@ -1,5 +1,6 @@
-// Which of its URLs a client asks: the leader of a key, as far as earlier answers have told, and none that has just failed.
-// Answers name leaders by node id, so a server cannot send the client, and its token, to another address.
+// Which of its URLs a client asks: the leader of a key, as far as earlier answers have told, and
+// none that has just failed. Answers name leaders by node id, so a server cannot send the client,
+// and its token, to another address.
 
 import { hashEnd, hashOfKey, type KeyRouting } from '../cluster/hash-ranges.ts';
 import type { LeaderHint } from './protocol/batch.ts';
@@ -8,7 +9,10 @@ import { stopwatch } from './runtime.ts';
 /** Milliseconds for which a server is avoided: doubled with each failure in a row. */
 const avoidedMsMin = 2_000;
 export const avoidedMsMax = 60_000;
-/** Equal parts of all hashes, with one leader each. Where two partitions share a part, some requests are forwarded. */
+/**
+ * Equal parts of all hashes, with one leader each. Where two partitions share a part, some requests
+ * are forwarded.
+ */
 const slotCount = 16_384;
 
 export interface Server {
@@ -20,7 +24,9 @@ export interface Server {
   batchRefusalAgeMs?: () => number;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
-  /** Empty if the server does not name its node; undefined until the server has answered for a key. */
+  /**
+   * Empty if the server does not name its node; undefined until the server has answered for a key.
+   */
   nodeId?: string;
   /** The server's last failure was that it did not answer. */
   wasSilent?: boolean;

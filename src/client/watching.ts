@@ -1,5 +1,6 @@
-// A watch that outlives its connections (docs/reference/watch.md). It passes a change on only when it has a revision that
-// includes it, and continues from there on any node: so none is missed or repeated.
+// A watch that outlives its connections (docs/reference/watch.md). It passes a change on only when
+// it has a revision that includes it, and continues from there on any node: so none is missed or
+// repeated.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import type { WatchEvent, WatchOptions } from './api.ts';
@@ -13,7 +14,10 @@ import { pause, stopwatch } from './runtime.ts';
 import type { Reply } from './sending.ts';
 import { noteFailure, type Server } from './servers.ts';
 
-/** Connections in a row that end before they bring a new revision or last `healthyMs`; then the watch fails. */
+/**
+ * Connections in a row that end before they bring a new revision or last `healthyMs`; then the
+ * watch fails.
+ */
 export const futileConnectionsMax = 32;
 /** A node that cannot reach a partition ends its streams much sooner. */
 export const healthyMs = 15_000;

@@ -1,4 +1,6 @@
-// Writes that take effect once (thesis 6.3). Each write uses a session of the client, which is an idempotency key with a rising sequence. So a partition remembers only as many keys as the client has writes under way at once, and not one key for each write.
+// Writes that take effect once (thesis 6.3). Each write uses a session of the client, which is an
+// idempotency key with a rising sequence. So a partition remembers only as many keys as the client
+// has writes under way at once, and not one key for each write.
 
 import { clientKeyPrefix } from '../base/client-keys.ts';
 import { whenAdmitted } from './admission.ts';
@@ -14,7 +16,9 @@ import type { Reply } from './sending.ts';
 
 export interface Writer extends Caller {
   /**
-   * There are as many sessions as there were writes under way at once. None is dropped, because the partitions would remember it anyway. The most recent session is used first, so that the extra sessions of a burst expire.
+   * There are as many sessions as there were writes under way at once. None is dropped, because the
+   * partitions would remember it anyway. The most recent session is used first, so that the extra
+   * sessions of a burst expire.
    */
   readonly idleSessions: { readonly id: string; sequence: number }[];
 }

@@ -25,8 +25,8 @@ export interface AcceptorState {
 }
 
 /**
- * How many nodes must agree. Two such quorums share a node if fewer than twice `expectedCount` nodes exist, or if both
- * proposers know of all nodes.
+ * How many nodes must agree. Two such quorums share a node if fewer than twice `expectedCount`
+ * nodes exist, or if both proposers know of all nodes.
  */
 export function foundingQuorum(nodes: {
   readonly expectedCount: number;
@@ -52,7 +52,10 @@ export function afterAccept(
   return { ...acceptor, promised: ballot, accepted: { ballot, record } };
 }
 
-/** The record that must be proposed after these promises, because it may have been chosen; undefined if any will do. */
+/**
+ * The record that must be proposed after these promises, because it may have been chosen; undefined
+ * if any will do.
+ */
 export function boundRecord(promises: readonly AcceptorState[]): SystemState | undefined {
   const accepted = promises.flatMap((acceptor) => acceptor.accepted ?? []);
   return accepted.sort((a, b) => b.ballot - a.ballot)[0]?.record;

@@ -1,5 +1,5 @@
-// The map from keys to partitions: total, even, and the same for ever. The golden hashes are those of the `xxhsum -H0`
-// program.
+// The map from keys to partitions: total, even, and the same for ever. The golden hashes are those
+// of the `xxhsum -H0` program.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,6 @@
-// Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's ranges. The hash is
-// xxHash32 with seed 0. It decides where data is stored, so it must never change.
+// Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's
+// ranges. The hash is xxHash32 with seed 0. It decides where data is stored, so it must never
+// change.
 
 import { assert, must } from '../base/assert.ts';
 import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
@@ -28,8 +29,8 @@ export interface HashRange extends Hashes {
 }
 
 /**
- * Which part of a key decides its partition: the whole key, or the part before the last `/`, so that `a/b` and `a/c` are
- * in the same partition as `a`.
+ * Which part of a key decides its partition: the whole key, or the part before the last `/`, so
+ * that `a/b` and `a/c` are in the same partition as `a`.
  */
 export type KeyRouting = (typeof keyRoutings)[number];
 

@@ -1,5 +1,5 @@
-// Turns noisy measurements into verdicts that seldom change: how hot a partition is, and whether a node is slow. Pure
-// functions. The unit of time is the election timeout.
+// Turns noisy measurements into verdicts that seldom change: how hot a partition is, and whether a
+// node is slow. Pure functions. The unit of time is the election timeout.
 
 import type { NodeId } from '../ports/node-id.ts';
 
@@ -91,7 +91,10 @@ export function lagOf(
   });
 }
 
-/** The health after one more sample. A node may be slow only while it leads, so each relapse doubles its probation. */
+/**
+ * The health after one more sample. A node may be slow only while it leads, so each relapse doubles
+ * its probation.
+ */
 export function nextHealth(health: Health, isLagging: boolean, now: number): Health {
   const { strikesMax, probationMin, probationMax } = healthLimits;
   const strikes = isLagging ? health.strikes + 1 : 0;

@@ -1,5 +1,6 @@
-// The entries by which partition 0 changes the partition map, and what each of them does; pure functions. The same function
-// plans a change, refuses it, and applies it on every replica (docs/internals/splits-and-merges.md).
+// The entries by which partition 0 changes the partition map, and what each of them does; pure
+// functions. The same function plans a change, refuses it, and applies it on every replica
+// (docs/internals/splits-and-merges.md).
 
 import { assert, must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';

@@ -1,5 +1,5 @@
-// The bytes of the partition map, of its commands, and of the entries by which partitions hand a range over
-// (docs/internals/stored-formats.md#the-partition-map).
+// The bytes of the partition map, of its commands, and of the entries by which partitions hand a
+// range over (docs/internals/stored-formats.md#the-partition-map).
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import {

@@ -1,4 +1,5 @@
-// Which steps lead from the present members of the partitions to the wanted ones. The core itself applies each step.
+// Which steps lead from the present members of the partitions to the wanted ones. The core itself
+// applies each step.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -37,7 +38,9 @@ const signs: Record<MembershipChange['kind'], string> = {
   remove: '-',
 };
 
-/** `+a` gets a vote, `~b` becomes a learner, `-c` is removed; in brackets who has to catch up first. */
+/**
+ * `+a` gets a vote, `~b` becomes a learner, `-c` is removed; in brackets who has to catch up first.
+ */
 function shown({ partitionId, changes, waitsFor }: MemberStep): string {
   const texts = changes.map(({ kind, nodeId }) => signs[kind] + nodeId);
   return `${partitionId}: ${texts.join(' ')}${waitsFor.length === 0 ? '' : ` (${waitsFor.join('')})`}`;

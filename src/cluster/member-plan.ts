@@ -68,10 +68,11 @@ export interface MemberWishes {
 const partitionStepsMax = 4;
 
 /**
- * All steps from the present members to the wanted ones, in their order: partition by partition, the system partition
- * last. Empty when there is nothing to do.
+ * All steps from the present members to the wanted ones, in their order: partition by partition,
+ * the system partition last. Empty when there is nothing to do.
  *
- * @throws MEMBERSHIP_REFUSED a partition would have no voter, or no majority of its new voters is reachable
+ * @throws MEMBERSHIP_REFUSED a partition would have no voter, or no majority of its new voters is
+ *   reachable
  */
 export function planMembers(
   partitions: readonly PresentMembers[],
@@ -103,8 +104,8 @@ function stepsOf(present: PresentMembers, wishes: MemberWishes): MemberStep[] {
 }
 
 /**
- * The next step of one partition; undefined when its members are the wanted ones. It may be made when nobody is left in
- * `waitsFor` and no other change is under way.
+ * The next step of one partition; undefined when its members are the wanted ones. It may be made
+ * when nobody is left in `waitsFor` and no other change is under way.
  *
  * @throws MEMBERSHIP_REFUSED the partition would have no voter
  */

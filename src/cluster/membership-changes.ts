@@ -1,5 +1,5 @@
-// Encodes the membership changes that a follower forwards to the leader: node ids and their new roles. Only the leader
-// turns them into a log entry.
+// Encodes the membership changes that a follower forwards to the leader: node ids and their new
+// roles. Only the leader turns them into a log entry.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import type { MembershipChange } from '../ports/calls.ts';

@@ -63,8 +63,9 @@ export interface RangeChange {
   /** The hashes that pass from the source to the target. */
   readonly range: Hashes;
   /**
-   * `aligning`: the source of a merge moves to the nodes of its target; only this phase can be cancelled. `applying`: the
-   * partitions' logs hand the range over. `settling`: the map has the new owner, and a quorum has yet to store its state.
+   * `aligning`: the source of a merge moves to the nodes of its target; only this phase can be
+   * cancelled. `applying`: the partitions' logs hand the range over. `settling`: the map has the
+   * new owner, and a quorum has yet to store its state.
    */
   readonly phase: 'aligning' | 'applying' | 'settling';
 }

@@ -91,8 +91,9 @@ export function roleIn(
 }
 
 /**
- * The best voters for the partition, with as few changes as possible. A voter that should go stays while no node can take
- * its place. Nodes that are not available are added only if there are no others.
+ * The best voters for the partition, with as few changes as possible. A voter that should go stays
+ * while no node can take its place. Nodes that are not available are added only if there are no
+ * others.
  *
  * @param kept voters that stay in any case
  */

@@ -1,4 +1,5 @@
-// Versions of the roster: replica ids that are never used twice, late changes, and the stored format.
+// Versions of the roster: replica ids that are never used twice, late changes, and the stored
+// format.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

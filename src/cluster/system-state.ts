@@ -1,5 +1,5 @@
-// The state of partition 0: the cluster's id, its members and the partition map. The genesis record is its first version;
-// from then on the replicated copy is authoritative.
+// The state of partition 0: the cluster's id, its members and the partition map. The genesis record
+// is its first version; from then on the replicated copy is authoritative.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { decode, encode } from '../base/codec.ts';
@@ -66,7 +66,10 @@ export function genesisState(
   };
 }
 
-/** The state after a readmission. Its members are unchanged when the readmission does not follow the member's current number. */
+/**
+ * The state after a readmission. Its members are unchanged when the readmission does not follow the
+ * member's current number.
+ */
 export function readmitted(state: SystemState, readmission: Readmission): SystemState {
   const { nodeId, replicaId, nonce } = readmission;
   const members = state.members.map((member) => {

@@ -1,4 +1,5 @@
-// Checks what a caller of `setMembers` wants, which may come from another program, and applies it to a roster.
+// Checks what a caller of `setMembers` wants, which may come from another program, and applies it
+// to a roster.
 
 import { invalidArgument, KommanderError } from '../base/errors.ts';
 import { memberRoles } from '../base/node-limits.ts';
@@ -10,8 +11,8 @@ export type WantedRole = MemberRole | 'removed';
 const wantedRoles: readonly WantedRole[] = [...memberRoles, 'removed'];
 
 /**
- * Either a table of the nodes that are to change, or a list of all nodes that are to stay. In the list, an id alone means
- * a voter.
+ * Either a table of the nodes that are to change, or a list of all nodes that are to stay. In the
+ * list, an id alone means a voter.
  */
 export type WantedMembers =
   | Readonly<Record<NodeId, WantedRole>>
@@ -50,8 +51,8 @@ function pairOf(entry: unknown): readonly [NodeId, unknown] {
 }
 
 /**
- * The wanted role of each member that is concerned. A node that is to be removed need not be a member: an earlier call
- * may have removed it.
+ * The wanted role of each member that is concerned. A node that is to be removed need not be a
+ * member: an earlier call may have removed it.
  *
  * @throws UNKNOWN_NODE
  */

@@ -1,5 +1,6 @@
-// Takes an action from its choice through its plan to its result. The plan is made again when it is confirmed, and carried out
-// only if it is still the one that was shown. Nothing is repeated by itself.
+// Takes an action from its choice through its plan to its result. The plan is made again when it is
+// confirmed, and carried out only if it is still the one that was shown. Nothing is repeated by
+// itself.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, Plan } from './actions.ts';

@@ -1,4 +1,5 @@
-// The actions, as data: what to choose, the plan, and the request that carries it out. The node decides what is safe.
+// The actions, as data: what to choose, the plan, and the request that carries it out. The node
+// decides what is safe.
 
 import type { ClusterOverview, Explanation } from '../index.ts';
 import type { StepsJson } from '../server/http/json/members.ts';

@@ -1,5 +1,6 @@
-// Turns the stream of a backup (docs/internals/stored-formats.md#backups) into a tar file of the directory that `kommander backup` writes.
-// A stream without its manifest gives no file. The checksums are left to `kommander restore`.
+// Turns the stream of a backup (docs/internals/stored-formats.md#backups) into a tar file of the
+// directory that `kommander backup` writes. A stream without its manifest gives no file. The
+// checksums are left to `kommander restore`.
 
 /** A browser holds the whole file before it saves it. */
 export const archiveBytesMax = 1_073_741_824;
@@ -79,7 +80,10 @@ async function* framesOf(
   }
 }
 
-/** POSIX ustar: name, mode, owner, group, length, time, checksum, type, and later the mark of the format. */
+/**
+ * POSIX ustar: name, mode, owner, group, length, time, checksum, type, and later the mark of the
+ * format.
+ */
 function tarHeader({ name, time }: Archive, file: string, length: number): Bytes {
   const octal = (value: number, width: number): string =>
     `${Math.floor(value)

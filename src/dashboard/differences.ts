@@ -1,8 +1,12 @@
-// Which replicas differ. It is read from the reports, because a finding names only some of the partitions and at most one node.
+// Which replicas differ. It is read from the reports, because a finding names only some of the
+// partitions and at most one node.
 
 import type { ClusterOverview } from '../index.ts';
 
-/** For each partition whose replicas differ, the nodes outside the largest group of equal states: all, if no group is largest. */
+/**
+ * For each partition whose replicas differ, the nodes outside the largest group of equal states:
+ * all, if no group is largest.
+ */
 export function differingNodes({ nodes }: ClusterOverview): ReadonlyMap<number, readonly string[]> {
   const verdicts = nodes.flatMap(({ report }) => report?.differences ?? []);
   // The latest verdict on a partition replaces the others.

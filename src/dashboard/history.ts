@@ -1,4 +1,5 @@
-// Turns an answer into a point of the plots: what each node has counted since its last report, unless it has restarted.
+// Turns an answer into a point of the plots: what each node has counted since its last report,
+// unless it has restarted.
 
 import type { ClusterOverview, NodeReport } from '../index.ts';
 
@@ -15,7 +16,10 @@ export type Figure =
   | 'syncTailMs'
   | 'lagEntries';
 
-/** Rates are per second, and a tail is the 99th percentile. What was not measured is undefined: a gap, not a zero. */
+/**
+ * Rates are per second, and a tail is the 99th percentile. What was not measured is undefined: a
+ * gap, not a zero.
+ */
 export type Point = { readonly atMs: number; readonly slowestDisk?: string | undefined } & {
   readonly [Name in Figure]?: number | undefined;
 };

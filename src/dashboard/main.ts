@@ -1,4 +1,5 @@
-// The page as a whole: draws it after every change of the state. This folder runs in the browser, and takes only types from others.
+// The page as a whole: draws it after every change of the state. This folder runs in the browser,
+// and takes only types from others.
 
 import { html, nothing, render, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
@@ -17,7 +18,8 @@ import { age } from './words.ts';
 
 const themeKey = 'kommander-theme';
 
-// Not at once: drawing can cause events, such as the loss of the focus, that change the state again.
+// Not at once: drawing can cause events, such as the loss of the focus, that change the state
+// again.
 addEventListener('statechange', () => queueMicrotask(draw));
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || event.target instanceof HTMLInputElement) return;

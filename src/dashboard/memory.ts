@@ -1,4 +1,5 @@
-// What a node's card says about its memory: the limit that is nearest, and how near the node is to refusing writes.
+// What a node's card says about its memory: the limit that is nearest, and how near the node is to
+// refusing writes.
 
 import type { NodeReport } from '../index.ts';
 
@@ -7,7 +8,10 @@ export interface MemoryFigures {
   readonly title: string;
   readonly usedBytes: number;
   readonly limitBytes: number;
-  /** The share of the use at which writes are refused, which may lie below the limit itself. At most 100. */
+  /**
+   * The share of the use at which writes are refused, which may lie below the limit itself. At most
+   * 100.
+   */
   readonly percent: number;
   readonly isRefusing: boolean;
 }

@@ -22,7 +22,9 @@ interface Column {
   /** The lowest comes first. */
   readonly rank: (row: Row) => number | string;
   readonly isDescending?: true;
-  /** Classes: `number` aligns right, `wide` is left out on a phone, and `widest` also on a tablet. */
+  /**
+   * Classes: `number` aligns right, `wide` is left out on a phone, and `widest` also on a tablet.
+   */
   readonly look?: string;
 }
 
@@ -89,7 +91,10 @@ export const columns: Readonly<Record<string, Column>> = {
   'Log kept by': { cell: keeperOf, rank: keeperOf, look: 'wide muted' },
 };
 
-/** The filter is the id of a partition or of its leader, or else a part of its state or of what keeps its log. */
+/**
+ * The filter is the id of a partition or of its leader, or else a part of its state or of what
+ * keeps its log.
+ */
 export function rowsOf(
   cluster: ClusterOverview,
   { filter, order }: { readonly filter: string; readonly order: string },

@@ -1,5 +1,5 @@
-// The list of partitions. Only the rows in sight exist in the document, so their number does not slow scrolling. The list keeps
-// the focus, and names its active row.
+// The list of partitions. Only the rows in sight exist in the document, so their number does not
+// slow scrolling. The list keeps the focus, and names its active row.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
@@ -12,7 +12,10 @@ import { whole } from './words.ts';
 
 const rowPx = 38;
 const visibleRows = 12;
-/** Extra rows above and below the visible ones, because the browser scrolls before it sends the event. */
+/**
+ * Extra rows above and below the visible ones, because the browser scrolls before it sends the
+ * event.
+ */
 const spareRows = 12;
 const moves: Readonly<Record<string, number>> = {
   ArrowDown: 1,

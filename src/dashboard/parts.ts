@@ -1,4 +1,5 @@
-// Small pieces that several views use. Values in a template become text or attributes, never markup.
+// Small pieces that several views use. Values in a template become text or attributes, never
+// markup.
 
 import { html, type TemplateResult } from 'lit-html';
 import { state } from './state.ts';

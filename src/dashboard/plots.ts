@@ -1,4 +1,5 @@
-// The live plots, as SVG. All share one axis of time, and show the values at the moment that the user points at, or the newest.
+// The live plots, as SVG. All share one axis of time, and show the values at the moment that the
+// user points at, or the newest.
 
 import { html, nothing, svg, type TemplateResult } from 'lit-html';
 import { type Figure, historyMsMax, type Point } from './history.ts';

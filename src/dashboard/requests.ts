@@ -1,5 +1,5 @@
-// Requests to the node that served the page. Paths are relative, so that a proxy may add a prefix. The token is kept for this tab
-// only, and never in a cookie or an address.
+// Requests to the node that served the page. Paths are relative, so that a proxy may add a prefix.
+// The token is kept for this tab only, and never in a cookie or an address.
 
 /** The node has answered with an error. */
 export class Refusal extends Error {

@@ -1,4 +1,5 @@
-// The first line of the page and the title of its tab. It says that all is well only on current, complete evidence.
+// The first line of the page and the title of its tab. It says that all is well only on current,
+// complete evidence.
 
 import type { ClusterOverview, Finding } from '../index.ts';
 import { age, capitalized, counted, sentence, timeOfDay, whole } from './words.ts';
@@ -38,7 +39,10 @@ export function verdictOf({ cluster, staleReason, answeredMs, nowMs }: Contact):
   };
 }
 
-/** Whether partitions may have leaders that the asked node cannot see. That must not look like a reason to recover. */
+/**
+ * Whether partitions may have leaders that the asked node cannot see. That must not look like a
+ * reason to recover.
+ */
 export function isViewPartial({ nodes, partitions, findings }: ClusterOverview): boolean {
   const causes = findings.map(({ cause }) => cause);
   if (causes.includes('quorum-lost') || partitions.every(({ leader }) => leader)) return false;
@@ -93,7 +97,10 @@ function problemsText(worst: Finding, problems: readonly Finding[]): string {
   return otherCount > 0 ? `${problem}, and ${counted(otherCount, 'more problem')}` : problem;
 }
 
-/** All replicas run the same code on the same data, so these findings come in numbers and are still one problem. */
+/**
+ * All replicas run the same code on the same data, so these findings come in numbers and are still
+ * one problem.
+ */
 function jointSummary({ cause }: Finding, alike: readonly Finding[]): string | undefined {
   if (cause === 'memory-full') return `the memory of ${alike.length} nodes is full`;
   if (cause === 'memory-nearly-full') return `the memory of ${alike.length} nodes is nearly full`;

@@ -1,4 +1,5 @@
-// "Why?": the findings of the cluster, and the panel of one partition. The words are the node's, as in `kommander explain`.
+// "Why?": the findings of the cluster, and the panel of one partition. The words are the node's, as
+// in `kommander explain`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Finding, PartitionExplanation } from '../index.ts';

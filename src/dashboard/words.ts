@@ -43,7 +43,10 @@ export function sentence(text: string, nodes?: Nodes): string {
   return capitalized(text.endsWith('.') ? text : `${text}.`, nodes);
 }
 
-/** For narrow columns: the id without the long beginning that all nodes share, such as `…-2` for `kommander-2`. */
+/**
+ * For narrow columns: the id without the long beginning that all nodes share, such as `…-2` for
+ * `kommander-2`.
+ */
 export function shortId(nodeId: string, nodes: Nodes): string {
   const shared = [...nodeId.matchAll(/(?<=.{4})[-._]/g)].findLast(({ index }) =>
     nodes.every((node) => node.nodeId.startsWith(nodeId.slice(0, index + 1))),

@@ -1,4 +1,5 @@
-// Consul as a registry, with a stand-in that follows the published HTTP API: no real Consul was tried.
+// Consul as a registry, with a stand-in that follows the published HTTP API: no real Consul was
+// tried.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

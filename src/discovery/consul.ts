@@ -1,5 +1,5 @@
-// Consul as a registry, over the HTTP API of the local agent. Every node is a service instance with a check that it
-// passes periodically. A blocking query waits for changes.
+// Consul as a registry, over the HTTP API of the local agent. Every node is a service instance with
+// a check that it passes periodically. A blocking query waits for changes.
 
 import { parseEndpoint } from '../base/endpoint.ts';
 import { settingsOf } from '../base/option-table.ts';
@@ -72,10 +72,16 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
   };
   /** Consul's index of the last list. With 0, the next query returns at once. */
   let index = 0;
-  /** The last list lacks entries that the token may not read. Consul 1.11 and later say so, if there is a token. */
+  /**
+   * The last list lacks entries that the token may not read. Consul 1.11 and later say so, if there
+   * is a token.
+   */
   let isFiltered = false;
 
-  /** The endpoint of the instance with this id. Undefined if there is none (status 404), or if it is another node's and fails its check (503). */
+  /**
+   * The endpoint of the instance with this id. Undefined if there is none (status 404), or if it is
+   * another node's and fails its check (503).
+   */
   function holder(signal: AbortSignal): Promise<Endpoint | undefined> {
     return http.call({
       method: 'GET',
@@ -111,7 +117,8 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
       Name: service,
       Address: host,
       Port: port,
-      // Nodes read the endpoint from here. Address and port are for other programs; Consul may change their format.
+      // Nodes read the endpoint from here. Address and port are for other programs; Consul may
+      // change their format.
       Meta: { nodeId, endpoint },
       Check: {
         TTL: `${Math.ceil(settings.ttlMs / 1_000)}s`,

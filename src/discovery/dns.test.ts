@@ -1,5 +1,5 @@
-// DNS as a registry, with a real dnsmasq: A, AAAA and SRV records, a headless service as Kubernetes has it, and what
-// stays known when the name server is gone or knows the name no more.
+// DNS as a registry, with a real dnsmasq: A, AAAA and SRV records, a headless service as Kubernetes
+// has it, and what stays known when the name server is gone or knows the name no more.
 
 import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';

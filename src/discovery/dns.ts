@@ -1,5 +1,5 @@
-// DNS as a registry: SRV records, or A and AAAA records with a port from the options. Nodes do not write to it. It works
-// with headless services of Kubernetes, whose SRV records name the pods.
+// DNS as a registry: SRV records, or A and AAAA records with a port from the options. Nodes do not
+// write to it. It works with headless services of Kubernetes, whose SRV records name the pods.
 
 import { Resolver } from 'node:dns/promises';
 import { formatEndpoint } from '../base/endpoint.ts';
@@ -22,7 +22,8 @@ import { type Registry, registryDiscovery } from './registry/registry.ts';
 export type { DnsDiscoveryOptions };
 
 /**
- * Finds nodes by name. The last answer stays valid when the name servers do not answer or no longer know the name.
+ * Finds nodes by name. The last answer stays valid when the name servers do not answer or no longer
+ * know the name.
  *
  * @throws INVALID_OPTION
  */
@@ -79,7 +80,10 @@ function resolverOf(servers: readonly string[] | undefined, timeoutMs: number): 
   return resolver;
 }
 
-/** Like the system's resolver: continues with the next name when one does not exist or its domain fails. */
+/**
+ * Like the system's resolver: continues with the next name when one does not exist or its domain
+ * fails.
+ */
 async function firstFound<Result>(
   names: readonly string[],
   asked: string,
@@ -98,8 +102,9 @@ async function firstFound<Result>(
 }
 
 /**
- * For targets directly below the service's domain, the first label is the node id, as with the pods of a Kubernetes
- * StatefulSet. Of two records with one id the one of lower priority, then of more weight, counts.
+ * For targets directly below the service's domain, the first label is the node id, as with the pods
+ * of a Kubernetes StatefulSet. Of two records with one id the one of lower priority, then of more
+ * weight, counts.
  */
 async function servicesOf(resolver: Resolver, name: string): Promise<DiscoveredNode[]> {
   const records = (await resolver.resolveSrv(name)).map((record) => ({

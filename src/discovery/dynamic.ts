@@ -9,10 +9,11 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 /** A discovery to which the application adds nodes. */
 export interface DynamicDiscovery extends Discovery {
   /**
-   * Adds a node or changes its endpoint. Allowed before the discovery is open; later changes are reported at once.
+   * Adds a node or changes its endpoint. Allowed before the discovery is open; later changes are
+   * reported at once.
    *
-   * @throws INVALID_ARGUMENT the node id or the endpoint is malformed, another node has the endpoint, or there are
-   *   `dynamicNodesMax` nodes already; nothing was changed
+   * @throws INVALID_ARGUMENT the node id or the endpoint is malformed, another node has the
+   *   endpoint, or there are `dynamicNodesMax` nodes already; nothing was changed
    */
   add(node: { readonly nodeId: NodeId; readonly endpoint: Endpoint }): void;
   /** Removes a node from the discovery, not from the cluster. @returns whether it was known */

@@ -34,7 +34,10 @@ interface EtcdBackend extends RegistryBackend {
   call(path: string, body: unknown): Promise<unknown>;
 }
 
-/** A server that a test has left empty, for the next one: its start is most of what a test would take. */
+/**
+ * A server that a test has left empty, for the next one: its start is most of what a test would
+ * take.
+ */
 let idle: RegistryServer | undefined;
 after(async () => await idle?.[Symbol.asyncDispose]());
 

@@ -1,5 +1,5 @@
-// etcd as a registry, over the JSON gateway of its version 3 API. Every node has one key with its endpoint, bound to a
-// lease that it keeps alive. A watch reports changes.
+// etcd as a registry, over the JSON gateway of its version 3 API. Every node has one key with its
+// endpoint, bound to a lease that it keeps alive. A watch reports changes.
 
 import { settingsOf } from '../base/option-table.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
@@ -164,10 +164,15 @@ interface EtcdCall {
   readonly isWatch?: boolean;
 }
 
-/** Errors after which a new token is needed: it has expired, the users have changed, or authentication was enabled. */
+/**
+ * Errors after which a new token is needed: it has expired, the users have changed, or
+ * authentication was enabled.
+ */
 const staleToken = /invalid auth token|revision of auth store is old|user name is empty/;
 
-/** Makes calls with a token when the URL has a user, and requests a new token when it is rejected. */
+/**
+ * Makes calls with a token when the URL has a user, and requests a new token when it is rejected.
+ */
 function authenticated(
   http: HttpCaller,
   user: RegistryUser | undefined,

@@ -1,5 +1,5 @@
-// Multicast on the loopback interface of this machine, with real sockets: the port's contract, garbage, signatures, who
-// has which id, and the options. Time is moved by hand where it counts.
+// Multicast on the loopback interface of this machine, with real sockets: the port's contract,
+// garbage, signatures, who has which id, and the options. Time is moved by hand where it counts.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

@@ -1,6 +1,7 @@
-// Discovery on a local network without configuration: every node periodically announces its id and endpoint to a
-// multicast group, and listens for the others. `announcement.ts` defines the format, and `announced-nodes.ts` which
-// announcements count. Without secrets, any machine on the network can announce anything.
+// Discovery on a local network without configuration: every node periodically announces its id and
+// endpoint to a multicast group, and listens for the others. `announcement.ts` defines the format,
+// and `announced-nodes.ts` which announcements count. Without secrets, any machine on the network
+// can announce anything.
 
 import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
@@ -89,8 +90,8 @@ const notableRefusals: ReadonlySet<MulticastRefusal> = new Set<MulticastRefusal>
 /**
  * Announces this node to a multicast group and reports the other nodes.
  *
- * @throws INVALID_OPTION an option is not valid; from `open` also when other nodes cannot use this node's endpoint
- *   (0.0.0.0), or an interface does not exist
+ * @throws INVALID_OPTION an option is not valid; from `open` also when other nodes cannot use this
+ *   node's endpoint (0.0.0.0), or an interface does not exist
  * @throws DISCOVERY_FAILED from `open`: the port cannot be bound, or the group cannot be joined
  */
 export function multicastDiscovery(options: MulticastOptions = {}): MulticastDiscovery {
@@ -227,7 +228,8 @@ function refuseMissing(name: string, present: string): never {
 function announce(session: Session, kind: Announcement['kind']): void {
   const { nodeId, startId, endpoint } = session.context.self;
   const at = now(session);
-  // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later stamps, so start again.
+  // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later
+  // stamps, so start again.
   const isBeyond = session.table.isSigned && session.stamp - at.wallMs > replayWindowMs;
   session.stamp = isBeyond ? at.wallMs : Math.max(at.wallMs, session.stamp + 1);
   const announcement = { kind, nodeId, startId, endpoint, stamp: session.stamp };

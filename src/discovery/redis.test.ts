@@ -1,4 +1,5 @@
-// Redis as a registry, with a real redis-server: the rules of all registries, and what only Redis has.
+// Redis as a registry, with a real redis-server: the rules of all registries, and what only Redis
+// has.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -238,7 +239,9 @@ test('redis: what answers and is no Redis is said to be none, without the passwo
   assert.match(said[1] ?? '', /unknown command 'AUTH' …: /);
 });
 
-/** Introduces `other` until `server` knows it: Redis gives up an introduction that takes too long. */
+/**
+ * Introduces `other` until `server` knows it: Redis gives up an introduction that takes too long.
+ */
 async function meet(server: RedisBackend, other: RedisBackend): Promise<void> {
   const id = String(await other.command('CLUSTER', 'MYID'));
   await until(async () => {
@@ -263,7 +266,8 @@ test('redis: in a cluster the keys are written where they belong, also when they
   };
   await using one = await startRedis(clustered);
   await using two = await startRedis(clustered);
-  // The higher epoch wins a slot that both claim. Left to chance, the second server may lose, and become a replica.
+  // The higher epoch wins a slot that both claim. Left to chance, the second server may lose, and
+  // become a replica.
   await one.command('CLUSTER', 'SET-CONFIG-EPOCH', '1');
   await two.command('CLUSTER', 'SET-CONFIG-EPOCH', '2');
   await one.command('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');

@@ -1,5 +1,5 @@
-// Redis as a registry. Every node has one key with its endpoint and a time to live. A set of the node ids avoids a search
-// through all keys. Each step is one script, which Redis runs atomically.
+// Redis as a registry. Every node has one key with its endpoint and a time to live. A set of the
+// node ids avoids a search through all keys. Each step is one script, which Redis runs atomically.
 
 import { invalidOption } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
@@ -51,7 +51,10 @@ if redis.call('get', KEYS[2]) ~= ARGV[2] then return 0 end
 redis.call('del', KEYS[2])
 return redis.call('srem', KEYS[1], ARGV[1])`;
 
-/** Returns ids and endpoints alternately. Removes ids with expired keys from the set, if Redis accepts writes. */
+/**
+ * Returns ids and endpoints alternately. Removes ids with expired keys from the set, if Redis
+ * accepts writes.
+ */
 const listScript = `
 local found = {}
 for _, id in ipairs(redis.call('srandmember', KEYS[1], ARGV[2])) do

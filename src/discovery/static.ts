@@ -12,7 +12,8 @@ const option = 'nodes';
  * Reports the given nodes, once.
  *
  * @param nodes `{ a: 'host:port', … }`, or a list of endpoints whose node ids are not known
- * @throws INVALID_OPTION there is no node, an endpoint or node id is malformed, or two nodes have one endpoint
+ * @throws INVALID_OPTION there is no node, an endpoint or node id is malformed, or two nodes have
+ *   one endpoint
  */
 export function staticDiscovery(
   nodes: Readonly<Record<NodeId, Endpoint>> | readonly Endpoint[],

@@ -1,5 +1,6 @@
-// What the port of a node and the HTTP API of the server share: listening, TLS files that may change, and HTTP routes with
-// their bodies, limits and answers. Nothing here knows Raft or a cluster. Other folders import only this file.
+// What the port of a node and the HTTP API of the server share: listening, TLS files that may
+// change, and HTTP routes with their bodies, limits and answers. Nothing here knows Raft or a
+// cluster. Other folders import only this file.
 
 export {
   type Answer,

@@ -1,4 +1,5 @@
-// Errors of listening servers: those at the start are thrown, and later ones are reported as events.
+// Errors of listening servers: those at the start are thrown, and later ones are reported as
+// events.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
-// Starts a server, and reports later errors of its listening socket: the system can refuse a single connection, for lack of
-// file descriptors or memory, which does not stop the server.
+// Starts a server, and reports later errors of its listening socket: the system can refuse a single
+// connection, for lack of file descriptors or memory, which does not stop the server.
 
 import type { Server } from 'node:net';
 import { listenProblem, parseEndpoint } from '../base/endpoint.ts';

@@ -206,8 +206,8 @@ function snapshotsFloor({ partitions }: WalContents): Timestamp {
 }
 
 /**
- * Seeds each node's random numbers differently, even with equal seeds in the options: otherwise all nodes would
- * campaign at the same time (hazard 5).
+ * Seeds each node's random numbers differently, even with equal seeds in the options: otherwise all
+ * nodes would campaign at the same time (hazard 5).
  */
 export function randomOf({ seed, nodeId }: NodeSettings): Random {
   const drawn = seededRandom(seed).below(0x20_0000);

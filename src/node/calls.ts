@@ -1,6 +1,6 @@
-// Handles calls from client programs over the network: the public methods of a node, with one more check. An entry
-// that makes `apply` throw stops every replica. Therefore, a client's command reaches the log only after the state
-// machine has accepted it.
+// Handles calls from client programs over the network: the public methods of a node, with one more
+// check. An entry that makes `apply` throw stops every replica. Therefore, a client's command
+// reaches the log only after the state machine has accepted it.
 
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';

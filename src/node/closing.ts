@@ -32,8 +32,8 @@ async function close(host: Host): Promise<void> {
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
   if (host.node.state !== 'failed') {
     enterState(host.node, 'closing');
-    // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would never become
-    // empty.
+    // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would
+    // never become empty.
     await handLeadershipOver(host.replicas, partitions());
     await until(
       host.replicas,

@@ -21,8 +21,8 @@ export function failNode(host: Host, error: KommanderError): void {
     failCallers(host.replicas, partition, error);
   }
   if (isRemoval) host.events.emit('removed', { version: host.cluster.roster.version });
-  // Closing the transport makes the followers elect a new leader after an election timeout. The delay lets the last
-  // messages out.
+  // Closing the transport makes the followers elect a new leader after an election timeout. The
+  // delay lets the last messages out.
   host.settings.clock.setTimer(host.settings.tickMs, () => {
     host.peers.transport.close().catch((cause: unknown) => {
       host.observe({ level: 'error', name: 'transport-close-failed', fields: { error: cause } });

@@ -1,4 +1,5 @@
-// The whole node: its layers, and what only the wiring needs. `opening.ts` builds it, and `node.ts` is its public interface.
+// The whole node: its layers, and what only the wiring needs. `opening.ts` builds it, and `node.ts`
+// is its public interface.
 
 import type { Timer } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';

@@ -47,7 +47,8 @@ test('a stopped replica receives no snapshots and ends the current transfer', as
 });
 
 test('a lost connection is reported to the cores of all partitions at once, and only once', async () => {
-  // This node is replica 2; it leads partition 1, and in partition 2 it follows replica 1, the peer that is lost.
+  // This node is replica 2; it leads partition 1, and in partition 2 it follows replica 1, the peer
+  // that is lost.
   const cluster = ledCluster();
   elect(cluster, 2);
   const led = stateOf(cluster, 2);

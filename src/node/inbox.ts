@@ -1,5 +1,6 @@
-// Dispatches what arrives from peers to the partitions. An invalid item does not affect the others in its frame.
-// Before the cluster is formed, and from peers with an unknown data directory, only gossip is accepted.
+// Dispatches what arrives from peers to the partitions. An invalid item does not affect the others
+// in its frame. Before the cluster is formed, and from peers with an unknown data directory, only
+// gossip is accepted.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -30,8 +31,8 @@ export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
 }
 
 /**
- * Handles an error caused by an item. Malformed bytes are the peer's fault and are only logged; every other error is
- * a bug of this node and stops the replica.
+ * Handles an error caused by an item. Malformed bytes are the peer's fault and are only logged;
+ * every other error is a bug of this node and stops the replica.
  */
 function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unknown): void {
   const partition =
@@ -61,8 +62,8 @@ function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
 }
 
 /**
- * Handles the refusal of a connection by a peer. Two processes with the same identity could vote twice, so the
- * process that learns of the other one stops.
+ * Handles the refusal of a connection by a peer. Two processes with the same identity could vote
+ * twice, so the process that learns of the other one stops.
  */
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
   if (host.node.state === 'closing') return;

@@ -36,8 +36,9 @@ export function startTimer(host: Host): void {
       beat(Math.max(0, latenessMs));
       return;
     }
-    // While this process was blocked, messages from peers have accumulated in its sockets. Let the event loop read
-    // them first, which takes two turns: otherwise an election could start although the leader is alive.
+    // While this process was blocked, messages from peers have accumulated in its sockets. Let the
+    // event loop read them first, which takes two turns: otherwise an election could start although
+    // the leader is alive.
     host.observe({ level: 'warn', name: 'timer-late', fields: { latenessMs } });
     clock.defer(() => clock.defer(() => beat(latenessMs)));
   };

@@ -1,5 +1,5 @@
-// Decodes the content of a closed node's store for the command-line tools: the node's metadata, the bases and the
-// payloads of entries. A log store does not know these encodings.
+// Decodes the content of a closed node's store for the command-line tools: the node's metadata, the
+// bases and the payloads of entries. A log store does not know these encodings.
 
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
@@ -59,28 +59,33 @@ export interface NodeFacts {
 /** What the base of a partition says about the state at that index. */
 export interface BaseFacts {
   /**
-   * The stored snapshot; undefined if only the state machine's own store has the state, or there is no state machine.
+   * The stored snapshot; undefined if only the state machine's own store has the state, or there is
+   * no state machine.
    */
   readonly snapshot: NamedSnapshot | undefined;
   /** The version of the last split or merge in the state; 0 if there was none. */
   readonly rangeVersion: number;
   /** The partition into which this final state is merged. */
   readonly sealedFor: PartitionId | undefined;
-  /** The node has given up the state: the replica was moved away, or the partition has left the map. */
+  /**
+   * The node has given up the state: the replica was moved away, or the partition has left the map.
+   */
   readonly isReleased: boolean;
 }
 
 /** A decoded entry. */
 export interface EntryFacts {
   /**
-   * `newTerm`: the empty entry with which a leader starts its term. `unknown`: the payload cannot be decoded.
+   * `newTerm`: the empty entry with which a leader starts its term. `unknown`: the payload cannot
+   * be decoded.
    */
   readonly kind: 'normal' | 'newTerm' | 'confChange' | 'unknown';
   /** The application's type, or one of the library's. */
   readonly type: string | undefined;
   readonly timestamp: Timestamp | undefined;
   /**
-   * The application's data, or a change of members, map or range as text, or the undecoded payload. Bytes are a view of the entry.
+   * The application's data, or a change of members, map or range as text, or the undecoded payload.
+   * Bytes are a view of the entry.
    */
   readonly data: Uint8Array | string;
   /** Set for a merge: a log may have the entry only if the same store has this base. */
@@ -90,7 +95,8 @@ export interface EntryFacts {
 /**
  * Decodes the node's metadata (`WalContents.meta`).
  *
- * @throws WAL_CORRUPT a value is malformed, or the restore of a backup into the store was interrupted
+ * @throws WAL_CORRUPT a value is malformed, or the restore of a backup into the store was
+ *   interrupted
  * @throws WAL_VERSION a newer version wrote the genesis record
  */
 export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts {

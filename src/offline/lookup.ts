@@ -1,5 +1,6 @@
-// Asks running nodes who they are, with the credentials of a node that may itself be running. It sends only the request `lookup`,
-// which changes nothing. The handshake of a peer would make the cluster take this process for a copy of the node.
+// Asks running nodes who they are, with the credentials of a node that may itself be running. It
+// sends only the request `lookup`, which changes nothing. The handshake of a peer would make the
+// cluster take this process for a copy of the node.
 
 import type { KommanderError } from '../base/errors.ts';
 import { askNode, type Heard } from '../node/control/gossip/direct-requests.ts';
@@ -25,7 +26,10 @@ export interface Reply extends Address {
   readonly tookMs: number;
 }
 
-/** Asks all at once, within the transport's bounds on the number and time of requests. @throws INVALID_OPTION */
+/**
+ * Asks all at once, within the transport's bounds on the number and time of requests.
+ * @throws INVALID_OPTION
+ */
 export async function lookUpNodes(
   {
     nodeId,

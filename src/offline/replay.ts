@@ -1,5 +1,6 @@
-// Replays a crash report and describes each input and the core's decisions in words. Repetitions with the same
-// decisions are described once. The result says whether the recorded failure occurred again.
+// Replays a crash report and describes each input and the core's decisions in words. Repetitions
+// with the same decisions are described once. The result says whether the recorded failure occurred
+// again.
 
 import type { CrashReport } from '../node/replica/crash-reports/crash-report-file.ts';
 import {
@@ -33,9 +34,10 @@ export interface CrashReportRound {
 
 export interface CrashReportOutcome {
   /**
-   * `reproduced`: the recorded failure occurred again. `clean`: none was recorded and none occurred. `notReproduced`:
-   * the recorded failure did not occur. `otherFailure`: another failure occurred, or one where none was recorded.
-   * `diverged`: the core behaved differently from the recorded one, so the remaining inputs do not fit.
+   * `reproduced`: the recorded failure occurred again. `clean`: none was recorded and none
+   * occurred. `notReproduced`: the recorded failure did not occur. `otherFailure`: another failure
+   * occurred, or one where none was recorded. `diverged`: the core behaved differently from the
+   * recorded one, so the remaining inputs do not fit.
    */
   readonly kind: 'reproduced' | 'clean' | 'notReproduced' | 'otherFailure' | 'diverged';
   /** The error that ended the replay, if any. */

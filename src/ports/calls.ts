@@ -1,4 +1,6 @@
-// Calls that other programs can make to a node over the network. The node answers the calls. A transport decides in which formats it offers the calls, which callers are authorized, and how many calls run at once. The arguments are untrusted.
+// Calls that other programs can make to a node over the network. The node answers the calls. A
+// transport decides in which formats it offers the calls, which callers are authorized, and how
+// many calls run at once. The arguments are untrusted.
 
 import type { LogIndex, ReplicaId, Term } from '../raft/types.ts';
 import type { Timestamp } from './clock.ts';
@@ -55,8 +57,8 @@ export interface MemberFacts {
 }
 
 /**
- * The change of one node's membership in a partition. `addVoter` also promotes a learner; `addLearner` also demotes a
- * voter.
+ * The change of one node's membership in a partition. `addVoter` also promotes a learner;
+ * `addLearner` also demotes a voter.
  */
 export interface MembershipChange {
   readonly kind: 'addVoter' | 'addLearner' | 'remove';
@@ -84,7 +86,10 @@ export interface NodeCalls {
   readonly entryBytesMax: number;
   /** The JSON of `status()`. */
   statusJson(): string;
-  /** Whether the node takes part in its cluster. This is false while the node forms the cluster or closes, or after a failure. */
+  /**
+   * Whether the node takes part in its cluster. This is false while the node forms the cluster or
+   * closes, or after a failure.
+   */
   isReady(): boolean;
   /** @throws NOT_OFFERED, REQUEST_REFUSED nothing was written; and as `replicate` */
   propose(call: ProposeCall): Promise<ProposeAnswer>;

@@ -1,4 +1,5 @@
-// The CRC-32 of runs and records. For a few bytes, making a view and calling zlib take longer than the sum itself.
+// The CRC-32 of runs and records. For a few bytes, making a view and calling zlib take longer than
+// the sum itself.
 
 import { crc32 } from 'node:zlib';
 
@@ -19,7 +20,10 @@ export function checksum(bytes: Uint8Array, start: number, end: number, seed = 0
   return ~sum >>> 0;
 }
 
-/** The CRC-32 of a sequence after one more piece. For some empty views, zlib would return 0 instead of `seed`. */
+/**
+ * The CRC-32 of a sequence after one more piece. For some empty views, zlib would return 0 instead
+ * of `seed`.
+ */
 export function checksumAfter(seed: number, piece: Uint8Array): number {
   return checksum(piece, 0, piece.byteLength, seed);
 }

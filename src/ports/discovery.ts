@@ -1,4 +1,5 @@
-// Finds the endpoints of nodes. Membership is committed in partition 0 and never depends on discovery.
+// Finds the endpoints of nodes. Membership is committed in partition 0 and never depends on
+// discovery.
 
 import type { Clock } from './clock.ts';
 import type { Endpoint, NodeId } from './node-id.ts';
@@ -10,7 +11,10 @@ export interface DiscoveredNode {
   readonly endpoint: Endpoint;
 }
 
-/** What a node passes to its discovery. A discovery that announces nothing and sets no timers does not need the context. */
+/**
+ * What a node passes to its discovery. A discovery that announces nothing and sets no timers does
+ * not need the context.
+ */
 export interface DiscoveryContext {
   /** The node itself, which already listens. A discovery may announce this node to the others. */
   readonly self: {
@@ -25,15 +29,16 @@ export interface DiscoveryContext {
 
 export interface Discovery {
   /**
-   * A fixed list of all nodes with their ids. The list names the first members when the option `members` does not. A discovery
-   * that searches for nodes has no such list.
+   * A fixed list of all nodes with their ids. The list names the first members when the option
+   * `members` does not. A discovery that searches for nodes has no such list.
    */
   readonly fixedNodes?: Readonly<Record<NodeId, Endpoint>>;
   /**
-   * Starts, and calls `changed` with all known nodes, now and after each change. The node itself may be among them. No id
-   * has two endpoints.
+   * Starts, and calls `changed` with all known nodes, now and after each change. The node itself
+   * may be among them. No id has two endpoints.
    *
-   * @throws INVALID_OPTION an endpoint is malformed, or other nodes could not reach the endpoint of this node
+   * @throws INVALID_OPTION an endpoint is malformed, or other nodes could not reach the endpoint of
+   *   this node
    * @throws DISCOVERY_FAILED it cannot search for nodes
    */
   open(

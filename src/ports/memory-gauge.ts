@@ -1,4 +1,5 @@
-// How a node learns of its memory. `node/shared/memory/process-gauge.ts` measures the real process; tests supply their own figures.
+// How a node learns of its memory. `node/shared/memory/process-gauge.ts` measures the real process;
+// tests supply their own figures.
 
 /** All in bytes. */
 export interface MemoryReading {
@@ -8,18 +9,27 @@ export interface MemoryReading {
   readonly heapLimitBytes: number;
   /** The resident memory of the process, without the free space and the garbage in its heap. */
   readonly residentBytes: number;
-  /** The memory that the process may use: the limit of its container, or what the machine has left for it. */
+  /**
+   * The memory that the process may use: the limit of its container, or what the machine has left
+   * for it.
+   */
   readonly residentLimitBytes: number;
 }
 
 /** What the node knows and the gauge does not. */
 export interface MemoryNeeds {
-  /** Heap that the state machines may need at once beyond what they hold; in a restore, what they are about to allocate. */
+  /**
+   * Heap that the state machines may need at once beyond what they hold; in a restore, what they
+   * are about to allocate.
+   */
   readonly spareHeapBytes: number;
   /** A limit of the resident memory that the application has set. */
   readonly residentLimitBytes: number | undefined;
   /**
-   * `restoring`: a state is being built, and only the highest share of a limit that is still safe matters. `snapshotting`: the heap holds up to `spareHeapBytes` more than it will afterwards. `refusing`: the node waits for memory to be freed, which becomes visible only after a collection.
+   * `restoring`: a state is being built, and only the highest share of a limit that is still safe
+   * matters. `snapshotting`: the heap holds up to `spareHeapBytes` more than it will afterwards.
+   * `refusing`: the node waits for memory to be freed, which becomes visible only after a
+   * collection.
    */
   readonly phase: 'writing' | 'restoring' | 'snapshotting' | 'refusing';
 }
@@ -28,7 +38,8 @@ export interface MemoryGauge {
   /**
    * Called at least once per election timeout, and much more often under load.
    *
-   * @param needs undefined: the figures are only shown, so the gauge must not start a collection to get better ones
+   * @param needs undefined: the figures are only shown, so the gauge must not start a collection to
+   *   get better ones
    */
   read(needs: MemoryNeeds | undefined): MemoryReading;
 }

@@ -1,10 +1,13 @@
-// A node reports what it does as structured events, which adapters turn into logs and metrics. An observer must not block
-// or throw; what it throws is ignored.
+// A node reports what it does as structured events, which adapters turn into logs and metrics. An
+// observer must not block or throw; what it throws is ignored.
 
 import { withJsonForm } from '../base/error-json.ts';
 import { watch } from '../base/thenables.ts';
 
-/** An event. `fields` are plain JSON values, except `error`: an `Error`, or any other value that was thrown. As JSON, an `Error` keeps its message and cause. */
+/**
+ * An event. `fields` are plain JSON values, except `error`: an `Error`, or any other value that was
+ * thrown. As JSON, an `Error` keeps its message and cause.
+ */
 export interface ObservedEvent {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
   /** What happened, in kebab-case: `leader-changed`, `peer-connected`, … */
@@ -17,7 +20,10 @@ export type Observer = (event: ObservedEvent) => void;
 /** Ignores all events. */
 export const silentObserver: Observer = () => {};
 
-/** Protects the caller from an observer that throws or rejects, and gives the error of an event a JSON form. */
+/**
+ * Protects the caller from an observer that throws or rejects, and gives the error of an event a
+ * JSON form.
+ */
 export function guardedObserver(observer: (event: ObservedEvent) => unknown): Observer {
   return (event) => {
     try {

@@ -4,8 +4,9 @@ import type { Random } from '../base/random.ts';
 import type { Clock } from './clock.ts';
 
 /**
- * The pause after `failureCount` failures in a row. It begins at `msMin` and doubles with every further failure, up to
- * `msMax`. Its second half is random, so that nodes do not retry at the same time.
+ * The pause after `failureCount` failures in a row. It begins at `msMin` and doubles with every
+ * further failure, up to `msMax`. Its second half is random, so that nodes do not retry at the same
+ * time.
  */
 export function backoffMs(
   random: Random,

@@ -12,7 +12,10 @@ export interface Blueprint {
   readonly options: object;
 }
 
-/** The blueprint is not a property of the adapter: a wrapper `{ ...adapter, write }` would inherit a property, and the thread would run without the wrapper. */
+/**
+ * The blueprint is not a property of the adapter: a wrapper `{ ...adapter, write }` would inherit a
+ * property, and the thread would run without the wrapper.
+ */
 const blueprints = sharedTable<Blueprint>('blueprints');
 
 /** Makes a log store or transport usable with the option `worker`. @returns `adapter` */

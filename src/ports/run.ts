@@ -1,6 +1,6 @@
-// A run is the encoded form of contiguous entries of one partition and one term, which are stored and sent together. The
-// leader encodes it once. The same bytes go to its own log and to every follower, which stores them as received. Layout,
-// little-endian:
+// A run is the encoded form of contiguous entries of one partition and one term, which are stored
+// and sent together. The leader encodes it once. The same bytes go to its own log and to every
+// follower, which stores them as received. Layout, little-endian:
 //
 //   0  u8   format version (1)      4  u32  CRC-32 of bytes 8 … end     16  u53  term         28  u32  body bytes
 //   1  3 B  zero                    8  u53  index of the first entry    24  u32  entries      32  body
@@ -54,7 +54,8 @@ export interface RunPayload {
 }
 
 /**
- * Writes payloads as the body of one run. `encodeRuns` fills in the header once the core has assigned index and term.
+ * Writes payloads as the body of one run. `encodeRuns` fills in the header once the core has
+ * assigned index and term.
  *
  * @param bytes exactly as long as the run, with zeros in place of the header
  */
@@ -92,8 +93,8 @@ const LaidOutEntry = plainConstructor(function (
 });
 
 /**
- * Encodes contiguous `entries`, with a new run for each term. Entries that already form a complete run, because they were
- * laid out, received or read together, are not copied.
+ * Encodes contiguous `entries`, with a new run for each term. Entries that already form a complete
+ * run, because they were laid out, received or read together, are not copied.
  */
 export function encodeRuns(entries: readonly Entry[]): Uint8Array[] {
   const runs: Uint8Array[] = [];
@@ -198,7 +199,10 @@ function wholeRunAt(
   return isSealedRun(bytes, first, end - from) ? { bytes, end } : undefined;
 }
 
-/** Whether the entries are in their buffer as `layOutRun` wrote them, after a header that is still empty. */
+/**
+ * Whether the entries are in their buffer as `layOutRun` wrote them, after a header that is still
+ * empty.
+ */
 function isBlankRun(entries: readonly Entry[], from: number, end: number): boolean {
   const { bytes } = entries[from] as Entry;
   for (let at = 0; at < runHeaderBytes; at++) {
@@ -266,7 +270,10 @@ function copyRun(entries: readonly Entry[], from: number, end: number): Uint8Arr
   return bytes;
 }
 
-/** End of the entries from `from` on that are adjacent records in one buffer, so that a single copy moves them. */
+/**
+ * End of the entries from `from` on that are adjacent records in one buffer, so that a single copy
+ * moves them.
+ */
 function recordsEnd(entries: readonly Entry[], from: number, end: number): number {
   let at = from;
   while (at < end) {

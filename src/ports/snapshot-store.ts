@@ -1,6 +1,7 @@
-// Stores snapshots of a node's partitions as streams of bytes, next to the logs that refer to them. Every log store has
-// one (`Wal.snapshots`). The content of the bytes is up to the node. `testing/contracts/wal/snapshots.ts`, a part of the
-// contract suite for log stores, tests implementations.
+// Stores snapshots of a node's partitions as streams of bytes, next to the logs that refer to them.
+// Every log store has one (`Wal.snapshots`). The content of the bytes is up to the node.
+// `testing/contracts/wal/snapshots.ts`, a part of the contract suite for log stores, tests
+// implementations.
 
 /** The bytes of a finished snapshot. */
 export interface SnapshotFacts {
@@ -27,8 +28,8 @@ export interface SnapshotStore {
    */
   create(name: string): Promise<SnapshotWriter>;
   /**
-   * Resumes an unfinished snapshot, even after a crash, at the end of its undamaged bytes, which are read and checked.
-   * Undefined when there is no such snapshot.
+   * Resumes an unfinished snapshot, even after a crash, at the end of its undamaged bytes, which
+   * are read and checked. Undefined when there is no such snapshot.
    *
    * @throws DISK_FULL, WAL_FAILED
    */
@@ -46,8 +47,8 @@ export interface SnapshotStore {
 }
 
 /**
- * A snapshot being written, by one call at a time. Writing ends with `finish`, `suspend` or `discard`. After a call has
- * thrown, only `discard` is allowed.
+ * A snapshot being written, by one call at a time. Writing ends with `finish`, `suspend` or
+ * `discard`. After a call has thrown, only `discard` is allowed.
  */
 export interface SnapshotWriter {
   /** Bytes written so far. */
@@ -55,7 +56,8 @@ export interface SnapshotWriter {
   /** The bytes may be used again once the promise has resolved. @throws DISK_FULL, WAL_FAILED */
   append(bytes: Uint8Array): Promise<void>;
   /**
-   * Completes the snapshot. Once the promise has resolved, the snapshot survives a power loss; until then it is unfinished.
+   * Completes the snapshot. Once the promise has resolved, the snapshot survives a power loss;
+   * until then it is unfinished.
    *
    * @throws DISK_FULL, WAL_FAILED
    */
@@ -69,7 +71,10 @@ export interface SnapshotWriter {
 /** A finished snapshot that is being read. */
 export interface SnapshotReader {
   /**
-   * Reads bytes of the snapshot. The result is shorter than `byteLengthMax` at the end of the snapshot or where a shorter read is cheaper, and empty behind the end. The returned bytes are checked, and belong to the caller. The store may put them into `buffer`, which has `byteLengthMax + readMarginBytes` bytes.
+   * Reads bytes of the snapshot. The result is shorter than `byteLengthMax` at the end of the
+   * snapshot or where a shorter read is cheaper, and empty behind the end. The returned bytes are
+   * checked, and belong to the caller. The store may put them into `buffer`, which has
+   * `byteLengthMax + readMarginBytes` bytes.
    *
    * @throws SNAPSHOT_CORRUPT these bytes are damaged
    * @throws WAL_FAILED they cannot be read

@@ -1,5 +1,5 @@
-// The application's state machine, which every replica of a partition has. `apply` is called with committed entries in
-// log order, in batches, and never concurrently for one partition.
+// The application's state machine, which every replica of a partition has. `apply` is called with
+// committed entries in log order, in batches, and never concurrently for one partition.
 
 import type { LogIndex, Term } from '../raft/types.ts';
 import type { Timestamp } from './clock.ts';
@@ -16,15 +16,15 @@ export interface CommittedEntry {
   /** A view of a shared buffer: do not change it, and copy what you keep for long. */
   readonly data: Uint8Array;
   /**
-   * True for entries that were already committed when this node started, as far as its store knew. It may be false for
-   * the last entries before a crash. Use it only for reporting.
+   * True for entries that were already committed when this node started, as far as its store knew.
+   * It may be false for the last entries before a crash. Use it only for reporting.
    */
   readonly restored: boolean;
 }
 
 /**
- * A state as bytes: in one buffer, or as a sequence of pieces of any length. A piece must not change before the next one
- * is requested; a single buffer must never change.
+ * A state as bytes: in one buffer, or as a sequence of pieces of any length. A piece must not
+ * change before the next one is requested; a single buffer must never change.
  */
 export type SnapshotBytes = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
@@ -53,9 +53,15 @@ export interface Codec<Value> {
 export interface MemoryUse {
   /** About the bytes of a snapshot; undefined while that is not known. */
   readonly stateBytes: number | undefined;
-  /** Heap that the machine may need at once beyond what it holds, for a snapshot or for a table that grows. Default: 0. */
+  /**
+   * Heap that the machine may need at once beyond what it holds, for a snapshot or for a table that
+   * grows. Default: 0.
+   */
   readonly spareHeapBytes?: number;
-  /** The part of the spare heap which the next entries, or the rest of a running `restore`, will allocate in one piece. Default: 0. */
+  /**
+   * The part of the spare heap which the next entries, or the rest of a running `restore`, will
+   * allocate in one piece. Default: 0.
+   */
   readonly imminentHeapBytes?: number;
 }
 
@@ -63,42 +69,48 @@ export interface StateMachine {
   /**
    * Applies entries in order.
    *
-   * It must depend only on the entries and the state. When it throws or rejects, the replica stops (APPLY_FAILED).
+   * It must depend only on the entries and the state. When it throws or rejects, the replica stops
+   * (APPLY_FAILED).
    *
-   * @returns one result per entry, or nothing. `replicate` resolves with the result on the node that called it
+   * @returns one result per entry, or nothing. `replicate` resolves with the result on the node
+   *   that called it
    */
   apply(
     entries: readonly CommittedEntry[],
   ): readonly unknown[] | void | Promise<readonly unknown[] | void>;
   /**
-   * How results other than `undefined` are kept for retries and sent to nodes without a replica. Default: a `Uint8Array` as it
-   * is, anything else as JSON.
+   * How results other than `undefined` are kept for retries and sent to nodes without a replica.
+   * Default: a `Uint8Array` as it is, anything else as JSON.
    */
   readonly resultCodec?: Codec<unknown>;
   /**
-   * The whole state after the last applied entry. Without this method the log cannot be compacted. No entries are applied
-   * until the last piece is read, unless there is a single buffer or `concurrentSnapshots` is set. When the rest is not
-   * needed, the iterator's `return` is called.
+   * The whole state after the last applied entry. Without this method the log cannot be compacted.
+   * No entries are applied until the last piece is read, unless there is a single buffer or
+   * `concurrentSnapshots` is set. When the rest is not needed, the iterator's `return` is called.
    */
   snapshot?(): SnapshotBytes | Promise<SnapshotBytes>;
   /**
-   * Set this flag when all pieces of a snapshot show the state at the time of the first one, even if entries are applied in
-   * between. Then applying continues while the pieces are read. `restore` is not called meanwhile.
+   * Set this flag when all pieces of a snapshot show the state at the time of the first one, even
+   * if entries are applied in between. Then applying continues while the pieces are read. `restore`
+   * is not called meanwhile.
    */
   readonly concurrentSnapshots?: boolean;
   /** Replaces the whole state. Required with `snapshot`. */
   restore?(data: SnapshotData): void | Promise<void>;
   /**
-   * For splits: as `snapshot`, with only the keys in `range`. The new partition's `restore` gets these bytes. No entries are
-   * applied until the last piece is read. Requires `snapshot`, `restore` and `restoreRange`.
+   * For splits: as `snapshot`, with only the keys in `range`. The new partition's `restore` gets
+   * these bytes. No entries are applied until the last piece is read. Requires `snapshot`,
+   * `restore` and `restoreRange`.
    */
   snapshotRange?(range: KeyRange): SnapshotBytes | Promise<SnapshotBytes>;
   /**
-   * For splits and merges: deletes the keys in `range`, then adds those of `data`, a snapshot of another partition. Other keys
-   * stay. After a restart it may be called again with the same arguments. In a store of the machine's own, its effects
-   * must become durable in order with those of entries, and it does not change `appliedIndex`.
+   * For splits and merges: deletes the keys in `range`, then adds those of `data`, a snapshot of
+   * another partition. Other keys stay. After a restart it may be called again with the same
+   * arguments. In a store of the machine's own, its effects must become durable in order with those
+   * of entries, and it does not change `appliedIndex`.
    *
-   * @param sourceIndex with `data`: above the index of every entry of that partition, and the same on all replicas
+   * @param sourceIndex with `data`: above the index of every entry of that partition, and the same
+   *   on all replicas
    */
   restoreRange?(
     range: KeyRange,
@@ -106,59 +118,71 @@ export interface StateMachine {
     sourceIndex?: LogIndex,
   ): void | Promise<void>;
   /**
-   * Shortens the pause of splits and merges: takes the keys in `range` from `source`, the machine of another partition in this
-   * process, instead of from a snapshot. The method must not change `source`, which may be giving a snapshot. The two machines may share only objects that neither changes later. Requires the two methods above; not called for machines with `appliedIndex`.
+   * Shortens the pause of splits and merges: takes the keys in `range` from `source`, the machine
+   * of another partition in this process, instead of from a snapshot. The method must not change
+   * `source`, which may be giving a snapshot. The two machines may share only objects that neither
+   * changes later. Requires the two methods above; not called for machines with `appliedIndex`.
    *
-   * @param sourceIndex undefined in a split: this machine is new, and must end as by `restore` of the source's `snapshotRange`.
-   *   In a merge, it must end as by `restoreRange` with the source's `snapshot`. Other replicas may use these methods instead
+   * @param sourceIndex undefined in a split: this machine is new, and must end as by `restore` of
+   *   the source's `snapshotRange`. In a merge, it must end as by `restoreRange` with the source's
+   *   `snapshot`. Other replicas may use these methods instead
    */
   copyRange?(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): void | Promise<void>;
   /**
-   * For state machines that store their state themselves: the index of the last entry whose effects survive a power loss,
-   * or 0. After a restart, later entries are applied again and no snapshot is restored; snapshots are taken only for
-   * replicas that need one. Called at the start and at checkpoints, which compact the log up to this index. Requires
-   * `snapshot` and `restore`.
+   * For state machines that store their state themselves: the index of the last entry whose effects
+   * survive a power loss, or 0. After a restart, later entries are applied again and no snapshot is
+   * restored; snapshots are taken only for replicas that need one. Called at the start and at
+   * checkpoints, which compact the log up to this index. Requires `snapshot` and `restore`.
    *
-   * After a crash the stored state must have all effects of the entries up to some index, and none of later ones. That
-   * index must not be lower than any returned before. While `restore` runs, and after it was interrupted, the returned
-   * index must be that of the state which is really stored, or 0.
+   * After a crash the stored state must have all effects of the entries up to some index, and none
+   * of later ones. That index must not be lower than any returned before. While `restore` runs, and
+   * after it was interrupted, the returned index must be that of the state which is really stored,
+   * or 0.
    */
   appliedIndex?(): LogIndex | Promise<LogIndex>;
   /**
-   * Whether a client may write this over the network; `replicate` does not call this method. The data is untrusted, and an entry
-   * that makes `apply` throw stops every replica. So return `true` only if `apply` accepts the entry on every replica in
-   * any state. Any other result rejects it, and so does an error, whose message the client gets. Without `accepts`
-   * clients cannot write over the network.
+   * Whether a client may write this over the network; `replicate` does not call this method. The
+   * data is untrusted, and an entry that makes `apply` throw stops every replica. So return `true`
+   * only if `apply` accepts the entry on every replica in any state. Any other result rejects it,
+   * and so does an error, whose message the client gets. Without `accepts` clients cannot write
+   * over the network.
    */
   accepts?(type: string, data: Uint8Array): boolean;
   /**
-   * Answers a read of a client over the network from the current state, without changing it. An error rejects the query,
-   * and the client gets its message. It may be called while an asynchronous `apply` runs. Without `query` clients cannot
-   * read over the network.
+   * Answers a read of a client over the network from the current state, without changing it. An
+   * error rejects the query, and the client gets its message. It may be called while an
+   * asynchronous `apply` runs. Without `query` clients cannot read over the network.
    *
    * @param request untrusted
    * @returns bytes that do not change afterwards
    */
   query?(request: Uint8Array): Uint8Array | Promise<Uint8Array>;
   /**
-   * Lets replicas be compared: bytes that are equal for equal states, however a replica came by its state, and that differ
-   * otherwise. The node hashes them, so they may be a hash that the machine keeps, or the whole state: return `this.snapshot()`
-   * if that is deterministic. No entries are applied until the last piece is read. An empty piece lets other work run, and counts
-   * as 64 KiB when the node judges whether the state is small.
+   * Lets replicas be compared: bytes that are equal for equal states, however a replica came by its
+   * state, and that differ otherwise. The node hashes them, so they may be a hash that the machine
+   * keeps, or the whole state: return `this.snapshot()` if that is deterministic. No entries are
+   * applied until the last piece is read. An empty piece lets other work run, and counts as 64 KiB
+   * when the node judges whether the state is small.
    *
-   * @returns undefined if a digest would cost too much at the moment; the replica is then not compared
+   * @returns undefined if a digest would cost too much at the moment; the replica is then not
+   *   compared
    */
   stateDigest?(): SnapshotBytes | undefined | Promise<SnapshotBytes | undefined>;
   /**
-   * Describes a part of the state, so that the node can find the path at which two replicas differ. It is read like
-   * `stateDigest`. The formats belong to `defineMachine`: other machines leave this method out.
+   * Describes a part of the state, so that the node can find the path at which two replicas differ.
+   * It is read like `stateDigest`. The formats belong to `defineMachine`: other machines leave this
+   * method out.
    */
   stateOutline?(focus: Uint8Array): SnapshotBytes | Promise<SnapshotBytes>;
-  /** Called many times a second, so it must not look at the whole state. Default: the size of the last snapshot. */
+  /**
+   * Called many times a second, so it must not look at the whole state. Default: the size of the
+   * last snapshot.
+   */
   memoryUse?(): MemoryUse;
   /**
-   * Whether this write adds no data to the state, as a delete does. Only such writes are taken while a replica's node is short
-   * of memory; the method is not called at other times. An error counts as `false`.
+   * Whether this write adds no data to the state, as a delete does. Only such writes are taken
+   * while a replica's node is short of memory; the method is not called at other times. An error
+   * counts as `false`.
    */
   freesMemory?(type: string, data: Uint8Array): boolean;
 }
@@ -168,7 +192,8 @@ export interface ProposalInput {
   /** 1 to 255 bytes of UTF-8 that the application chooses; must not begin with `_`. */
   readonly type: string;
   /**
-   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them afterwards.
+   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them
+   * afterwards.
    */
   readonly data: Uint8Array;
 }

@@ -1,4 +1,5 @@
-// What a closed log store holds, in the form in which the tools read and write it, whatever its engine.
+// What a closed log store holds, in the form in which the tools read and write it, whatever its
+// engine.
 
 import type { Entry, HardState, LogIndex } from '../raft/types.ts';
 import type { LogBase, PartitionId } from './wal.ts';
@@ -15,8 +16,8 @@ export interface StoreDamage {
   readonly file: string | undefined;
   readonly what: string;
   /**
-   * What may be lost. `entries`: only entries of this partition. `state`: only the state at its base. `anything`: also
-   * votes, bases or metadata, or it is unknown.
+   * What may be lost. `entries`: only entries of this partition. `state`: only the state at its
+   * base. `anything`: also votes, bases or metadata, or it is unknown.
    */
   readonly lost: 'entries' | 'state' | 'anything';
 }

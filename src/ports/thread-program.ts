@@ -1,4 +1,5 @@
-// Finds the files that threads run. These files exist in the sources and in the installed package, but not in a bundle.
+// Finds the files that threads run. These files exist in the sources and in the installed package,
+// but not in a bundle.
 
 import { KommanderError } from '../base/errors.ts';
 
@@ -13,7 +14,10 @@ export interface ThreadProgram {
   readonly alternative: string;
 }
 
-/** @throws MISSING_DEPENDENCY the caller is not in its own file: a file of that name near a bundle would be somebody else's */
+/**
+ * @throws MISSING_DEPENDENCY the caller is not in its own file: a file of that name near a bundle
+ *   would be somebody else's
+ */
 export function threadProgram(wanted: ThreadProgram): URL {
   const { callerUrl = '', caller, program, feature, alternative } = wanted;
   const [, folder, ending] =

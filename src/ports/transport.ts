@@ -1,5 +1,6 @@
-// Sends frames between nodes. `testing/contracts/transport/contract.ts` tests implementations of `Transport`. As long as a
-// connection lasts, frames arrive in order and at most once per peer and lane. Any frame may be lost.
+// Sends frames between nodes. `testing/contracts/transport/contract.ts` tests implementations of
+// `Transport`. As long as a connection lasts, frames arrive in order and at most once per peer and
+// lane. Any frame may be lost.
 
 import type { ErrorCode, ErrorDetails, KommanderError } from '../base/errors.ts';
 import type { LogIndex, PeerMessage, ReplicaId, Term } from '../raft/types.ts';
@@ -12,8 +13,8 @@ import type { PartitionId } from './wal.ts';
 export type { Endpoint, NodeId };
 
 /**
- * `control`: heartbeats, votes, acks, read rounds, progress of snapshots. `bulk`: appends, forwarded proposals.
- * `snapshot`: pieces of snapshots. No lane waits for another.
+ * `control`: heartbeats, votes, acks, read rounds, progress of snapshots. `bulk`: appends,
+ * forwarded proposals. `snapshot`: pieces of snapshots. No lane waits for another.
  */
 export const Lane = { control: 'control', bulk: 'bulk', snapshot: 'snapshot' } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
@@ -25,7 +26,10 @@ export interface RaftItem {
   readonly message: PeerMessage;
 }
 
-/** Identifies a snapshot of a partition. Replicas whose states have the same bytes have the same snapshot. */
+/**
+ * Identifies a snapshot of a partition. Replicas whose states have the same bytes have the same
+ * snapshot.
+ */
 export interface SnapshotIdentity {
   readonly index: LogIndex;
   readonly byteLength: number;
@@ -45,7 +49,10 @@ export interface SnapshotPieceItem {
   readonly bytes: Uint8Array;
 }
 
-/** The leader asks another member that has the same snapshot to send a piece of it, to save its own bandwidth. */
+/**
+ * The leader asks another member that has the same snapshot to send a piece of it, to save its own
+ * bandwidth.
+ */
 export interface SnapshotPieceRequestItem {
   readonly kind: 'snapshotPieceRequest';
   readonly partitionId: PartitionId;
@@ -57,7 +64,8 @@ export interface SnapshotPieceRequestItem {
 }
 
 /**
- * The progress of a snapshot's receiver, in response to the announcement and to pieces. A member that was asked to send pieces also answers with this item if it does not have the snapshot.
+ * The progress of a snapshot's receiver, in response to the announcement and to pieces. A member
+ * that was asked to send pieces also answers with this item if it does not have the snapshot.
  */
 export interface SnapshotProgressItem {
   readonly kind: 'snapshotProgress';
@@ -69,18 +77,27 @@ export interface SnapshotProgressItem {
   readonly isBroken: boolean;
 }
 
-/** Proposals that a node forwards to the leader. `payloads` are encoded entry payloads (node/shared/formats/payload.ts). */
+/**
+ * Proposals that a node forwards to the leader. `payloads` are encoded entry payloads
+ * (node/shared/formats/payload.ts).
+ */
 export interface ProposeItem {
   readonly kind: 'propose';
   readonly partitionId: PartitionId;
-  /** Unique for the sender, even across restarts, so that a late response is not mistaken for that of a new request. */
+  /**
+   * Unique for the sender, even across restarts, so that a late response is not mistaken for that
+   * of a new request.
+   */
   readonly requestId: number;
   readonly payloads: readonly Uint8Array[];
   /** The version of the partition's range by which the proposals were routed; absent for 0. */
   readonly rangeVersion?: number | undefined;
 }
 
-/** The leader appended the proposals at `firstIndex …` in `term` (not yet committed), or refused them. */
+/**
+ * The leader appended the proposals at `firstIndex …` in `term` (not yet committed), or refused
+ * them.
+ */
 export interface ProposeResponseItem {
   readonly kind: 'proposeResponse';
   readonly partitionId: PartitionId;
@@ -92,7 +109,9 @@ export interface ProposeResponseItem {
 }
 
 /**
- * Identifies the data directory of a member. A first member durably accepts the genesis record with this identity, and a readmission replaces the identity. `nonce` is random for every new directory.
+ * Identifies the data directory of a member. A first member durably accepts the genesis record with
+ * this identity, and a readmission replaces the identity. `nonce` is random for every new
+ * directory.
  */
 export interface GenesisAcceptance {
   readonly nodeId: NodeId;
@@ -145,12 +164,20 @@ export interface GenesisItem {
   readonly roster?: Uint8Array | undefined;
   /** The sender does not know whether the receiver has that roster. */
   readonly wantsAnswer?: boolean | undefined;
-  /** The version of the sender's partition map. Versions that do not send it take no calls either. */
+  /**
+   * The version of the sender's partition map. Versions that do not send it take no calls either.
+   */
   readonly mapVersion?: number | undefined;
-  /** The level of the sender's release, and the level that the sender knows all members to have. Absent: 0. */
+  /**
+   * The level of the sender's release, and the level that the sender knows all members to have.
+   * Absent: 0.
+   */
   readonly level?: number | undefined;
   readonly clusterLevel?: number | undefined;
-  /** The generation of releases to which the sender wants to keep a downgrade possible. Absent if the sender holds back no feature. */
+  /**
+   * The generation of releases to which the sender wants to keep a downgrade possible. Absent if
+   * the sender holds back no feature.
+   */
   readonly holdGeneration?: number | undefined;
   /** The sender knows that the cluster has used sessions or tickets. */
   readonly hasLedger?: boolean | undefined;
@@ -206,7 +233,10 @@ export interface Frame {
   readonly items: readonly FrameItem[];
 }
 
-/** The cluster id of a node that has not joined or formed a cluster yet. Such a node answers direct requests, and has no peers. */
+/**
+ * The cluster id of a node that has not joined or formed a cluster yet. Such a node answers direct
+ * requests, and has no peers.
+ */
 export const noClusterId = 'none';
 
 /** Highest size of a direct request (`Transport.ask`), and of its answer. */
@@ -224,16 +254,28 @@ export interface NodeIdentity {
   readonly nodeId: NodeId;
   /** Increases with every start of the node. */
   readonly incarnation: number;
-  /** Random at every start, 1 to 64 characters of `A-Z a-z 0-9`: distinguishes two processes with one directory. */
+  /**
+   * Random at every start, 1 to 64 characters of `A-Z a-z 0-9`: distinguishes two processes with
+   * one directory.
+   */
   readonly startId: string;
-  /** A readable description of how the cluster was formed, for the error that a node with another cluster id gets. */
+  /**
+   * A readable description of how the cluster was formed, for the error that a node with another
+   * cluster id gets.
+   */
   readonly formedBy?: string;
-  /** The id of the cluster that this one has replaced after the loss of a quorum, whose nodes are told so. */
+  /**
+   * The id of the cluster that this one has replaced after the loss of a quorum, whose nodes are
+   * told so.
+   */
   readonly recoveredFrom?: string | undefined;
 }
 
 export interface TransportContext {
-  /** Read the identity at every use, because it changes once when a node joins a cluster, before its first peer is set. */
+  /**
+   * Read the identity at every use, because it changes once when a node joins a cluster, before its
+   * first peer is set.
+   */
   readonly identity: NodeIdentity;
   readonly listen: Endpoint;
   readonly clock: Clock;
@@ -242,13 +284,20 @@ export interface TransportContext {
   readonly calls: NodeCalls;
   /** Handles a received frame. Never throws. The buffers of its entries belong to the receiver. */
   receive(from: NodeId, lane: Lane, frame: Frame): void;
-  /** The connections to the peer were established or lost. The connection for snapshots does not count. */
+  /**
+   * The connections to the peer were established or lost. The connection for snapshots does not
+   * count.
+   */
   reachable(peer: NodeId, isReachable: boolean): void;
   /**
-   * The peer did not accept this node. NODE_COPIED: another process with the same identity is connected there.
+   * The peer did not accept this node. NODE_COPIED: another process with the same identity is
+   * connected there.
    */
   refused(peer: NodeId, error: KommanderError): void;
-  /** Answers a direct request (`Transport.ask`), or rejects with a `KommanderError`, which the asking node gets. */
+  /**
+   * Answers a direct request (`Transport.ask`), or rejects with a `KommanderError`, which the
+   * asking node gets.
+   */
   answer?(from: NodeId, question: Uint8Array): Promise<Uint8Array>;
 }
 
@@ -265,26 +314,36 @@ export interface Transport {
   /** Connects to a peer and keeps trying, or forgets it when `endpoint` is undefined. */
   setPeer(peer: NodeId, endpoint: Endpoint | undefined): void;
   /**
-   * Queues a frame. Its bytes must not change until `sent` is called, when the transport no longer needs them. `sent` is not called for dropped frames, nor by a transport that passes the bytes on without a copy.
+   * Queues a frame. Its bytes must not change until `sent` is called, when the transport no longer
+   * needs them. `sent` is not called for dropped frames, nor by a transport that passes the bytes
+   * on without a copy.
    *
-   * @returns false when all or part of the frame was dropped: the peer is unknown or not connected, the lane's queue is
-   * full, or an item is larger than `frameBytesMax`. The lane for snapshots may connect only on first use, and drops
-   * frames until then
+   * @returns false when all or part of the frame was dropped: the peer is unknown or not connected,
+   *   the lane's queue is full, or an item is larger than `frameBytesMax`. The lane for snapshots
+   *   may connect only on first use, and drops frames until then
    */
   send(peer: NodeId, lane: Lane, frame: Frame, sent?: () => void): boolean;
   /**
-   * Sends a direct request: one message to whichever node listens at `endpoint`, outside of the lanes. The two nodes need not be peers, nor of one cluster, and may have the same
-   * id; they authenticate each other as peers do. The promise settles within a time limit of the transport. Without this method,
-   * no node can join a cluster.
+   * Sends a direct request: one message to whichever node listens at `endpoint`, outside of the
+   * lanes. The two nodes need not be peers, nor of one cluster, and may have the same id; they
+   * authenticate each other as peers do. The promise settles within a time limit of the transport.
+   * Without this method, no node can join a cluster.
    *
    * @throws TRANSPORT_FAILED there was no answer; the request may have arrived
-   * @throws INVALID_ARGUMENT the endpoint is malformed, or the request is larger than `directRequestBytesMax`
-   * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no direct requests), and what `TransportContext.answer` throws
+   * @throws INVALID_ARGUMENT the endpoint is malformed, or the request is larger than
+   *   `directRequestBytesMax`
+   * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no direct requests), and what
+   *   `TransportContext.answer` throws
    */
   ask?(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
-  /** For `explain`: why the last attempt to connect failed. The system's message, or `CODE: message` of a refusal. */
+  /**
+   * For `explain`: why the last attempt to connect failed. The system's message, or `CODE: message`
+   * of a refusal.
+   */
   failureOf?(peer: NodeId): string | undefined;
-  /** For `explain`: the certificate that this node shows, if peers check when it ends (wall clock). */
+  /**
+   * For `explain`: the certificate that this node shows, if peers check when it ends (wall clock).
+   */
   certificate?(): { readonly file: string; readonly endsAtMs: number } | undefined;
   /** Idempotent. Frames that are still queued may be lost. */
   close(): Promise<void>;

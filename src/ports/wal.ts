@@ -1,5 +1,5 @@
-// The durable log store of a node, shared by all its partitions. Engines implement `Wal`, and `testing/contracts/wal/contract.ts`
-// tests them. The ready loop calls `write`, once at a time.
+// The durable log store of a node, shared by all its partitions. Engines implement `Wal`, and
+// `testing/contracts/wal/contract.ts` tests them. The ready loop calls `write`, once at a time.
 
 import type { KommanderError } from '../base/errors.ts';
 import type { ConfState, Entry, HardState, LogIndex, Term, TermRun } from '../raft/types.ts';
@@ -8,15 +8,19 @@ import type { SnapshotStore } from './snapshot-store.ts';
 /** 0 is the system partition. An integer, 0 … 2^31 - 1. */
 export type PartitionId = number;
 
-/** Where a partition's log begins. `data` refers to the state at `index`, which replaces all earlier entries. */
+/**
+ * Where a partition's log begins. `data` refers to the state at `index`, which replaces all earlier
+ * entries.
+ */
 export interface LogBase {
   /** Inclusive; 0 when the log begins at index 1. */
   readonly index: LogIndex;
   readonly term: Term;
   readonly confState: ConfState;
   /**
-   * A few hundred bytes that say where the state at `index` is: in a snapshot of `Wal.snapshots`, or in the state
-   * machine's own store. Undefined when there is none, as in a new group or a partition without a state machine.
+   * A few hundred bytes that say where the state at `index` is: in a snapshot of `Wal.snapshots`,
+   * or in the state machine's own store. Undefined when there is none, as in a new group or a
+   * partition without a state machine.
    */
   readonly data: Uint8Array | undefined;
 }
@@ -26,7 +30,10 @@ export interface StoredPartition {
   readonly partitionId: PartitionId;
   readonly hardState: HardState;
   readonly base: LogBase;
-  /** Entries up to here were removed; `base.index >= compactedIndex`. Entries in between are kept for slow followers. */
+  /**
+   * Entries up to here were removed; `base.index >= compactedIndex`. Entries in between are kept
+   * for slow followers.
+   */
   readonly compactedIndex: LogIndex;
   /** Term of the entry at `compactedIndex`. */
   readonly compactedTerm: Term;
@@ -41,15 +48,18 @@ export interface PartitionWrite {
   readonly partitionId: PartitionId;
   readonly hardState: HardState | undefined;
   /**
-   * Replaces the base. When its index is beyond the stored log, or `resetLog` says so, the stored entries are removed
-   * and the log begins after the base.
+   * Replaces the base. When its index is beyond the stored log, or `resetLog` says so, the stored
+   * entries are removed and the log begins after the base.
    */
   readonly base: LogBase | undefined;
-  /** The base came from the leader (`installSnapshot`): remove all stored entries, which may conflict with it. */
+  /**
+   * The base came from the leader (`installSnapshot`): remove all stored entries, which may
+   * conflict with it.
+   */
   readonly resetLog: boolean;
   /**
-   * Contiguous. They replace all stored entries from the first one's index on. That index is at most one above the last
-   * stored one.
+   * Contiguous. They replace all stored entries from the first one's index on. That index is at
+   * most one above the last stored one.
    */
   readonly entries: readonly Entry[];
   /** Removes stored entries up to here, inclusive. At most the base's index. */
@@ -58,7 +68,10 @@ export interface PartitionWrite {
 
 export interface WalBatch {
   readonly writes: readonly PartitionWrite[];
-  /** Metadata of the node by key, opaque to the store (genesis, incarnation, clock). `undefined` removes a value. */
+  /**
+   * Metadata of the node by key, opaque to the store (genesis, incarnation, clock). `undefined`
+   * removes a value.
+   */
   readonly meta: ReadonlyMap<string, Uint8Array | undefined>;
   /** Whether the batch must survive a power loss once `write` has resolved. */
   readonly sync: boolean;
@@ -116,11 +129,14 @@ export interface UnreadableEnd {
 /** Events that a store reports. */
 export interface WalEvents {
   /**
-   * The store found a damaged record of a partition during background work. `error` is WAL_CORRUPT with the location. The
-   * store continues, and leaves the record where it is.
+   * The store found a damaged record of a partition during background work. `error` is WAL_CORRUPT
+   * with the location. The store continues, and leaves the record where it is.
    */
   damaged(partitionId: PartitionId, error: KommanderError): void;
-  /** `open` has dropped unreadable bytes at the end of the log, which nothing proves to have been synced. */
+  /**
+   * `open` has dropped unreadable bytes at the end of the log, which nothing proves to have been
+   * synced.
+   */
   cut?(end: UnreadableEnd): void;
 }
 
@@ -139,18 +155,19 @@ export interface Wal {
    */
   open(events?: WalEvents): Promise<WalContents>;
   /**
-   * Stores a batch atomically, for all its partitions. The buffers of its entries never change afterwards; those of
-   * `meta` may be reused once the promise has resolved. One call at a time.
+   * Stores a batch atomically, for all its partitions. The buffers of its entries never change
+   * afterwards; those of `meta` may be reused once the promise has resolved. One call at a time.
    *
-   * @throws DISK_FULL nothing was written, and the store still works: the same batch may be written again
+   * @throws DISK_FULL nothing was written, and the store still works: the same batch may be written
+   *   again
    * @throws WAL_FAILED the outcome is unknown; the store rejects all further calls
    * @throws NODE_CLOSED the store is not open
    * @throws AssertionError the batch breaks a rule of this port; nothing was changed
    */
   write(batch: WalBatch): Promise<void>;
   /**
-   * Reads entries `fromIndex … endIndex - 1`, at least one and then as many as fit in `bytesMax` of payload.
-   * The range is stored (the caller knows `compactedIndex` and `lastIndex`).
+   * Reads entries `fromIndex … endIndex - 1`, at least one and then as many as fit in `bytesMax` of
+   * payload. The range is stored (the caller knows `compactedIndex` and `lastIndex`).
    *
    * Reads the state of the store at the time of the call, even while a batch is being written.
    *
@@ -162,7 +179,10 @@ export interface Wal {
   stats(): WalStats;
   /** For `explain` and metrics. Absent or undefined: the store has no disk, or cannot tell. */
   space?(): DiskSpace | undefined;
-  /** For `explain`: for how long writes have blocked the event loop since `open`. Absent if writes never block. */
+  /**
+   * For `explain`: for how long writes have blocked the event loop since `open`. Absent if writes
+   * never block.
+   */
   blockedMs?(): number;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;

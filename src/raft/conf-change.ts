@@ -1,5 +1,5 @@
-// Configuration changes as log entries, and their encoding. `membership.ts` says how a change turns one configuration
-// into the next (dissertation 4.3).
+// Configuration changes as log entries, and their encoding. `membership.ts` says how a change turns
+// one configuration into the next (dissertation 4.3).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import type { ReplicaId } from './types.ts';
@@ -13,8 +13,9 @@ export interface SingleChange {
 }
 
 /**
- * Whether a joint configuration is used, and how it is left. `auto`: only for several changes; the leader leaves it.
- * `jointImplicit`: always; the leader leaves it. `jointExplicit`: always; an empty change leaves it.
+ * Whether a joint configuration is used, and how it is left. `auto`: only for several changes; the
+ * leader leaves it. `jointImplicit`: always; the leader leaves it. `jointExplicit`: always; an
+ * empty change leaves it.
  */
 export const Transition = { auto: 0, jointImplicit: 1, jointExplicit: 2 } as const;
 export type Transition = (typeof Transition)[keyof typeof Transition];

@@ -1,5 +1,5 @@
-// Describes a core's inputs, answers and events in one line each, for the reader of a replay. Of payloads only the size
-// is known.
+// Describes a core's inputs, answers and events in one line each, for the reader of a replay. Of
+// payloads only the size is known.
 
 import { unreachable } from '../base/assert.ts';
 import { MalformedBytesError } from '../base/bytes.ts';

@@ -1,4 +1,5 @@
-// What a follower does when the connection to its leader is lost: it campaigns soon, and disturbs nobody who lives.
+// What a follower does when the connection to its leader is lost: it campaigns soon, and disturbs
+// nobody who lives.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

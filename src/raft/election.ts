@@ -1,5 +1,6 @@
-// Leader election (§5.2, §5.4.1): the election timer, campaigns with and without a pre-vote (dissertation 9.6), votes,
-// changes of role, and check-quorum (6.2), which makes a leader step down when it cannot reach a quorum.
+// Leader election (§5.2, §5.4.1): the election timer, campaigns with and without a pre-vote
+// (dissertation 9.6), votes, changes of role, and check-quorum (6.2), which makes a leader step
+// down when it cannot reach a quorum.
 
 import { assert, must } from '../base/assert.ts';
 import { abortTransfer } from './leader-transfer.ts';
@@ -40,7 +41,8 @@ export function tickElection(state: RaftState): void {
   state.electionElapsed += 1;
   if (!isDue) return;
   state.electionElapsed = 0;
-  // Drawn again for every attempt, so that two replicas that split the vote do not do so again (§5.2).
+  // Drawn again for every attempt, so that two replicas that split the vote do not do so again
+  // (§5.2).
   drawElectionTicks(state);
   startCampaign(state, state.config.preVote ? 'preVote' : 'election');
 }
@@ -146,8 +148,9 @@ function campaign(state: RaftState, kind: CampaignKind): void {
 }
 
 /**
- * Responds to a vote request of the current term, or to a pre-vote request of a later one (§5.2, §5.4.1). Learners vote
- * too: a candidate whose log contains their promotion may need their votes before they have applied it.
+ * Responds to a vote request of the current term, or to a pre-vote request of a later one (§5.2,
+ * §5.4.1). Learners vote too: a candidate whose log contains their promotion may need their votes
+ * before they have applied it.
  */
 export function handleRequestVote(state: RaftState, message: RequestVote): void {
   const { from, term, preVote } = message;
@@ -210,7 +213,8 @@ export function handleRequestVoteResponse(state: RaftState, message: RequestVote
   if (!state.votes.has(message.from)) state.votes.set(message.from, !message.rejected);
   const result: VoteResult = voteResult(state.confState, state.votes);
   if (result === 'lost') {
-    // Responses to pre-votes may carry a term that no replica has reached yet, so ours does not change.
+    // Responses to pre-votes may carry a term that no replica has reached yet, so ours does not
+    // change.
     becomeFollower(state, state.currentTerm, undefined);
   } else if (result === 'won' && state.role === Role.preCandidate) {
     campaign(state, 'election');
@@ -240,7 +244,10 @@ function learnCommitted(state: RaftState, known: LogPosition): void {
   }
 }
 
-/** Whether this replica hears from a leader, or may have promised it not to vote (dissertation 6.2, 6.4.1). */
+/**
+ * Whether this replica hears from a leader, or may have promised it not to vote (dissertation 6.2,
+ * 6.4.1).
+ */
 export function holdsLease(state: RaftState): boolean {
   if (state.voteEmbargoTicks > 0) return true;
   const { checkQuorum: isChecked, electionTicks } = state.config;
@@ -248,15 +255,16 @@ export function holdsLease(state: RaftState): boolean {
 }
 
 /**
- * The connection to the leader was lost, most likely because its process died. A whole election timeout would only
- * prolong the outage. So this replica forgets the leader, which lets it grant pre-votes, and campaigns after a short
- * random delay. If the leader is alive, its next message ends this; until then the replicas that hear from it grant no
- * pre-vote.
+ * The connection to the leader was lost, most likely because its process died. A whole election
+ * timeout would only prolong the outage. So this replica forgets the leader, which lets it grant
+ * pre-votes, and campaigns after a short random delay. If the leader is alive, its next message
+ * ends this; until then the replicas that hear from it grant no pre-vote.
  */
 export function suspectLeader(state: RaftState): void {
   const { config } = state;
   if (state.role !== Role.follower || config.priority !== priorityMax) return;
-  // Without pre-votes a lost connection would depose a healthy leader, and a lease relies on followers that do not vote.
+  // Without pre-votes a lost connection would depose a healthy leader, and a lease relies on
+  // followers that do not vote.
   if (!config.preVote || config.reads === 'lease') return;
   setLeader(state, undefined);
   const delayTicks = 1 + config.random.below(Math.ceil(config.electionTicks / 4));
@@ -288,7 +296,10 @@ function becomeCandidate(state: RaftState): void {
   setRole(state, Role.candidate);
 }
 
-/** Leads the term of a seeded log without an election (docs/internals/raft.md#differences-from-the-paper). */
+/**
+ * Leads the term of a seeded log without an election
+ * (docs/internals/raft.md#differences-from-the-paper).
+ */
 export function leadSeededTerm(state: RaftState): void {
   if (!isPromotable(state)) return;
   assert(state.currentTerm === lastTerm(state.log), 'only the term of the seed is inherited');

@@ -1,5 +1,6 @@
-// How a follower handles the leader's messages (§5.3, §7): it checks that the logs match, appends entries, learns the
-// commit index and installs snapshots. Every such message restarts the election timer, even if the append is rejected.
+// How a follower handles the leader's messages (§5.3, §7): it checks that the logs match, appends
+// entries, learns the commit index and installs snapshots. Every such message restarts the election
+// timer, even if the append is rejected.
 
 import { setLeader } from './election.ts';
 import { appendToLog, commitTo, conflictHint, findConflict, matches, restoreLog } from './log.ts';
@@ -35,7 +36,8 @@ export function handleAppendEntries(state: RaftState, message: AppendEntries): v
     return;
   }
   const conflict = findConflict(log, entries);
-  // Matching entries stay: a delayed message must not remove entries that arrived after it was sent.
+  // Matching entries stay: a delayed message must not remove entries that arrived after it was
+  // sent.
   if (conflict !== undefined) {
     const knownCount = conflict - prevLogIndex - 1;
     appendToLog(log, knownCount === 0 ? entries : entries.slice(knownCount));
@@ -95,8 +97,8 @@ function reject(state: RaftState, message: AppendEntries): void {
 }
 
 /**
- * Restores the snapshot unless the log already has its entries. Its members need not include this replica: the change
- * that added the replica may follow in the log.
+ * Restores the snapshot unless the log already has its entries. Its members need not include this
+ * replica: the change that added the replica may follow in the log.
  *
  * @returns whether the log begins after the snapshot now
  */

@@ -1,6 +1,7 @@
-// Messages and entries without their payloads, as plain JSON values, for the recording of a core. The core uses only the
-// size of a normal entry's payload. It reads the payloads of configuration changes, so those are kept, as hexadecimal
-// text. Snapshots are kept without the state of the state machine.
+// Messages and entries without their payloads, as plain JSON values, for the recording of a core.
+// The core uses only the size of a normal entry's payload. It reads the payloads of configuration
+// changes, so those are kept, as hexadecimal text. Snapshots are kept without the state of the
+// state machine.
 
 import { assert } from '../base/assert.ts';
 import {

@@ -1,5 +1,6 @@
-// The window of appends that a leader has sent to one follower and that are not acknowledged yet, limited in messages and
-// in bytes. A ring buffer that grows on demand, so that an idle follower needs no memory.
+// The window of appends that a leader has sent to one follower and that are not acknowledged yet,
+// limited in messages and in bytes. A ring buffer that grows on demand, so that an idle follower
+// needs no memory.
 
 import { assert } from '../base/assert.ts';
 import type { LogIndex } from './types.ts';

@@ -1,6 +1,6 @@
-// The invariants of one replica, which tests and the simulator check after every step. The functions that change the
-// state assert the cheap ones themselves, in production too. Properties of the whole cluster (election safety, log
-// matching, …) are checked by the simulator.
+// The invariants of one replica, which tests and the simulator check after every step. The
+// functions that change the state assert the cheap ones themselves, in production too. Properties
+// of the whole cluster (election safety, log matching, …) are checked by the simulator.
 
 import { assert, must } from '../base/assert.ts';
 import { checkLog, termAt } from './log.ts';

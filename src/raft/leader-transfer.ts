@@ -1,5 +1,6 @@
-// Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the chosen voter up to date and
-// tells it to campaign at once. If no new leader appears within an election timeout, the old one continues.
+// Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the chosen
+// voter up to date and tells it to campaign at once. If no new leader appears within an election
+// timeout, the old one continues.
 
 import { assert } from '../base/assert.ts';
 import { send, trySendAppend } from './send.ts';
@@ -15,7 +16,8 @@ export function startTransfer(state: RaftState, transferee: ReplicaId): void {
   abortTransfer(state);
   if (transferee === state.id) return;
   state.config.trace?.({ type: 'transferStarted', transferee });
-  // A timer of its own: with `electionElapsed`, repeated transfers could postpone the quorum check for ever.
+  // A timer of its own: with `electionElapsed`, repeated transfers could postpone the quorum check
+  // for ever.
   state.transferElapsed = 0;
   state.transferee = transferee;
   if (progress.matchIndex === state.log.lastIndex) sendTimeoutNow(state, transferee);
@@ -30,7 +32,8 @@ export function abortTransfer(state: RaftState): void {
 
 export function sendTimeoutNow(state: RaftState, to: ReplicaId): void {
   assert(state.progress.has(to), 'leadership goes to a member');
-  // The transferee may now be elected although other replicas promised not to vote, which is what a lease relies on.
+  // The transferee may now be elected although other replicas promised not to vote, which is what a
+  // lease relies on.
   state.reads.isLeaseForfeited = true;
   send(state, { type: 'timeoutNow', from: state.id, to, term: state.currentTerm });
 }

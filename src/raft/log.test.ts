@@ -1,5 +1,5 @@
-// One replica's log against a plain list of entries: terms, appends, the search for where two logs agree (§5.3),
-// reading across store and memory, paging of committed entries.
+// One replica's log against a plain list of entries: terms, appends, the search for where two logs
+// agree (§5.3), reading across store and memory, paging of committed entries.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -222,7 +222,10 @@ describe('appending', () => {
   });
 });
 
-/** Logs as Raft makes them: in each term one leader extends its log, and others take over some prefix of it. */
+/**
+ * Logs as Raft makes them: in each term one leader extends its log, and others take over some
+ * prefix of it.
+ */
 const raftLogs = fc
   .array(
     fc.record({
@@ -239,7 +242,8 @@ const raftLogs = fc
       const own = [...base, ...new Array<Term>(appended).fill(at + 1)];
       logs = logs.with(leader, own);
       for (const { id, length } of followers) {
-        // A follower that took part in this term has the leader's log up to some point at or beyond where they agree.
+        // A follower that took part in this term has the leader's log up to some point at or beyond
+        // where they agree.
         if (id !== leader) logs = logs.with(id, own.slice(0, length));
       }
     }

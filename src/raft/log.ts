@@ -1,12 +1,13 @@
-// A replica's log as the core sees it. The terms of the whole log are in memory, as runs, so that `termAt` never reads
-// the disk. The latest entries, the *tail*, are in memory too. Earlier ones come from `LogStorage`, which may need time
-// to load them.
+// A replica's log as the core sees it. The terms of the whole log are in memory, as runs, so that
+// `termAt` never reads the disk. The latest entries, the *tail*, are in memory too. Earlier ones
+// come from `LogStorage`, which may need time to load them.
 //
 //   compactedIndex < … < tailFirstIndex ≤ … ≤ stableIndex ≤ handedIndex ≤ lastIndex
 //                                              (durable)    (handed to the store)
 //
-// Invariants: appliedIndex ≤ applyingIndex ≤ commitIndex ≤ lastIndex; compactedIndex ≤ appliedIndex except while a
-// snapshot is being installed; nothing at or below commitIndex is ever replaced (§5.3, §5.4).
+// Invariants: appliedIndex ≤ applyingIndex ≤ commitIndex ≤ lastIndex; compactedIndex ≤ appliedIndex
+// except while a snapshot is being installed; nothing at or below commitIndex is ever replaced
+// (§5.3, §5.4).
 
 import { assert, must } from '../base/assert.ts';
 import {
@@ -23,9 +24,11 @@ import {
 /** The stored log, as far as the node has it in memory. */
 export interface LogStorage {
   /**
-   * Stored entries `fromIndex … endIndex - 1`, at least one and then as many as fit in `bytesMax` of `entryBytes`.
+   * Stored entries `fromIndex … endIndex - 1`, at least one and then as many as fit in `bytesMax`
+   * of `entryBytes`.
    *
-   * @returns undefined when they are not in memory: the node loads them and then calls `storageReady`
+   * @returns undefined when they are not in memory: the node loads them and then calls
+   *   `storageReady`
    */
   entries(fromIndex: LogIndex, endIndex: LogIndex, bytesMax: number): readonly Entry[] | undefined;
   /** The latest snapshot, or undefined when none is available. */
@@ -160,8 +163,9 @@ export function covers(log: RaftLog, other: LogPosition): boolean {
 }
 
 /**
- * The highest index at or below `position.index` whose term is at most `position.term`. After it the two logs cannot
- * match (§5.3, "the protocol can be optimized"). Skips whole terms, not single entries.
+ * The highest index at or below `position.index` whose term is at most `position.term`. After it
+ * the two logs cannot match (§5.3, "the protocol can be optimized"). Skips whole terms, not single
+ * entries.
  *
  * @returns term 0 when the index is compacted: its term is unknown, so a match is possible
  */
@@ -178,8 +182,8 @@ export function conflictHint(log: RaftLog, position: LogPosition): LogPosition {
 }
 
 /**
- * Appends contiguous entries after `lastIndex`, or replaces all entries from their first index on. Committed entries must
- * not be replaced.
+ * Appends contiguous entries after `lastIndex`, or replaces all entries from their first index on.
+ * Committed entries must not be replaced.
  */
 export function appendToLog(log: RaftLog, entries: readonly Entry[]): void {
   const first = entries[0];
@@ -279,7 +283,10 @@ export function hasCommittedEntries(log: RaftLog, allowUnstable: boolean): boole
   return log.applyingIndex < appliableIndex(log, allowUnstable);
 }
 
-/** The next entries to apply. Empty when there are none, the store must load them, or `applyingBytesMax` is reached. */
+/**
+ * The next entries to apply. Empty when there are none, the store must load them, or
+ * `applyingBytesMax` is reached.
+ */
 export function committedEntries(log: RaftLog, allowUnstable: boolean): readonly Entry[] {
   if (!hasCommittedEntries(log, allowUnstable)) return [];
   const endIndex = appliableIndex(log, allowUnstable) + 1;
@@ -295,7 +302,10 @@ export function noteStoreReady(log: RaftLog): void {
   log.isStoreAwaited = false;
 }
 
-/** Notes that entries up to `last.index`, inclusive, with `last.bytes` in total, were handed to the state machine. */
+/**
+ * Notes that entries up to `last.index`, inclusive, with `last.bytes` in total, were handed to the
+ * state machine.
+ */
 export function noteApplying(
   log: RaftLog,
   last: { readonly index: LogIndex; readonly bytes: number },
@@ -304,7 +314,8 @@ export function noteApplying(
   assert(last.index <= log.commitIndex, 'only committed entries are applied');
   log.applyingIndex = last.index;
   log.applyingBytes += last.bytes;
-  // If committed entries are left, the limit was reached: the next one waits until some of these are applied.
+  // If committed entries are left, the limit was reached: the next one waits until some of these
+  // are applied.
   log.isApplyingPaused =
     log.applyingBytes >= log.applyingBytesMax || last.index < appliableIndex(log, allowUnstable);
 }
@@ -378,7 +389,8 @@ export function mayHoldUnappliedConfChange(
   isConfChange: (entry: Entry) => boolean,
 ): boolean {
   if (log.appliedIndex >= log.commitIndex) return false;
-  // Do not wait for entries that the store must load: the caller asks again after the next entries are applied.
+  // Do not wait for entries that the store must load: the caller asks again after the next entries
+  // are applied.
   if (log.appliedIndex + 1 < log.tailFirstIndex) {
     const page = entriesBetween(
       log,
@@ -423,7 +435,10 @@ export function checkLog(log: RaftLog): void {
   assert(previous.firstIndex <= log.lastIndex, 'Invariant: every run of a term has an entry');
 }
 
-/** Position of the run that holds `index` (compactedIndex < index ≤ lastIndex). It is usually the last one. */
+/**
+ * Position of the run that holds `index` (compactedIndex < index ≤ lastIndex). It is usually the
+ * last one.
+ */
 function runAt(log: RaftLog, index: LogIndex): number {
   const runs = log.termRuns;
   let low = 0;

@@ -1,4 +1,5 @@
-// Changes of the configuration: random sequences of them, and the rules that must hold after each one.
+// Changes of the configuration: random sequences of them, and the rules that must hold after each
+// one.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -60,7 +61,10 @@ function performOrStay(conf: ConfState, op: Operation): ConfState {
   }
 }
 
-/** Runs `check` on every pair of consecutive configurations of random histories that begin with one voter. */
+/**
+ * Runs `check` on every pair of consecutive configurations of random histories that begin with one
+ * voter.
+ */
 function forEveryStep(check: (before: ConfState, after: ConfState, op: Operation) => void): void {
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 12 }), (operations) => {

@@ -1,5 +1,6 @@
-// How a change turns one configuration into the next (dissertation 4.1 and 4.3): simple changes affect at most one voter,
-// all others use joint consensus. `replication.ts` decides when a change may be proposed.
+// How a change turns one configuration into the next (dissertation 4.1 and 4.3): simple changes
+// affect at most one voter, all others use joint consensus. `replication.ts` decides when a change
+// may be proposed.
 
 import { assert } from '../base/assert.ts';
 import {
@@ -93,8 +94,8 @@ export function enterJoint(
 }
 
 /**
- * Drops the outgoing half. Demoted voters become learners only now: until then they vote in the outgoing half, and no
- * replica may be a voter and a learner at once.
+ * Drops the outgoing half. Demoted voters become learners only now: until then they vote in the
+ * outgoing half, and no replica may be a voter and a learner at once.
  *
  * @throws ConfChangeError
  */

@@ -1,4 +1,5 @@
-// The verbs by which a node tells its core what the paper has no message for: splits, removals and sleep.
+// The verbs by which a node tells its core what the paper has no message for: splits, removals and
+// sleep.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

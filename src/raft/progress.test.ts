@@ -1,5 +1,5 @@
-// What a leader believes of a follower: random histories of sends, answers and reports keep the rules of progress, and
-// each state's own rules one by one.
+// What a leader believes of a follower: random histories of sends, answers and reports keep the
+// rules of progress, and each state's own rules one by one.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,4 +1,5 @@
-// What a leader knows about one replica's log, and how much it may send (§5.3; dissertation 10.2.1). Three states:
+// What a leader knows about one replica's log, and how much it may send (§5.3; dissertation
+// 10.2.1). Three states:
 //
 //   probe      the matching index is unknown: one append at a time, `nextIndex` moves with each response
 //   replicate  the logs match up to `matchIndex`: appends are pipelined, `nextIndex` moves when they are sent
@@ -28,8 +29,8 @@ export interface Progress {
   /** Ticks since the snapshot last made progress. */
   snapshotTicks: number;
   /**
-   * The last commit index that was sent. The replica commits no further than its log is known to match, so it may be
-   * behind this index.
+   * The last commit index that was sent. The replica commits no further than its log is known to
+   * match, so it may be behind this index.
    */
   sentCommitIndex: LogIndex;
   /** Whether the replica has responded since the last quorum check. */
@@ -117,7 +118,8 @@ export function noteAppendSent(progress: Progress, entryCount: number, bytes: nu
     progress.nextIndex += entryCount;
     addInflight(progress.inflights, progress.nextIndex - 1, bytes);
   }
-  // After an append that fills the window, or an empty one sent in spite of a full window, wait for a response.
+  // After an append that fills the window, or an empty one sent in spite of a full window, wait for
+  // a response.
   progress.isPaused = isFull(progress.inflights);
 }
 
@@ -142,7 +144,8 @@ export function freeAcknowledged(progress: Progress): void {
  * Handles the rejection of an append whose `prevLogIndex` was `refusedIndex`.
  *
  * @param hintIndex the highest index at which the logs may match
- * @returns false when there is nothing new to send: the rejection answers an earlier message, or denies an acknowledgement
+ * @returns false when there is nothing new to send: the rejection answers an earlier message, or
+ *   denies an acknowledgement
  */
 export function tryRetreat(
   progress: Progress,
@@ -155,7 +158,8 @@ export function tryRetreat(
   } else {
     // Only one probe is sent at a time, so only the response to that one counts.
     if (progress.nextIndex - 1 !== refusedIndex) return false;
-    // The replica denies what it has acknowledged. There is no lower index to try, and asking again at once would never end.
+    // The replica denies what it has acknowledged. There is no lower index to try, and asking again
+    // at once would never end.
     if (refusedIndex === progress.matchIndex) return false;
     progress.nextIndex = Math.max(Math.min(refusedIndex, hintIndex + 1), progress.matchIndex + 1);
     progress.isPaused = false;

@@ -1,4 +1,5 @@
-// Quorum arithmetic against brute-force definitions: sets of voters are enumerated, nothing is computed cleverly.
+// Quorum arithmetic against brute-force definitions: sets of voters are enumerated, nothing is
+// computed cleverly.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

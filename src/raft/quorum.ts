@@ -1,5 +1,5 @@
-// Quorums (§5.2, §5.3): what a majority of the voters has stored, and how a vote ends. In a joint configuration both
-// halves need a majority (dissertation 4.3). Learners never count.
+// Quorums (§5.2, §5.3): what a majority of the voters has stored, and how a vote ends. In a joint
+// configuration both halves need a majority (dissertation 4.3). Learners never count.
 
 import { assert } from '../base/assert.ts';
 import type { LogIndex, ReplicaId } from './types.ts';
@@ -14,7 +14,10 @@ export interface VoterSets {
   readonly votersOutgoing: readonly ReplicaId[];
 }
 
-/** Size of the smallest majority of `voterCount` (1 or more) voters: two majorities always share a voter. */
+/**
+ * Size of the smallest majority of `voterCount` (1 or more) voters: two majorities always share a
+ * voter.
+ */
 export function quorumSize(voterCount: number): number {
   assert(voterCount > 0, 'a quorum needs a voter');
   return Math.floor(voterCount / 2) + 1;

@@ -1,5 +1,6 @@
-// Rules of the switchboard that need a whole replica: what a late answer of the store or the state machine may still
-// change, and who is told of a later term. Whole elections and replication are tested in test/paper.
+// Rules of the switchboard that need a whole replica: what a late answer of the store or the state
+// machine may still change, and who is told of a later term. Whole elections and replication are
+// tested in test/paper.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -77,8 +78,8 @@ function takeStoreAnswer(state: Raft): Message | undefined {
 describe('a late answer', () => {
   it('of the store, from an earlier term, says nothing about entries that look the same (ABA)', () => {
     const state = openThird();
-    // A leader of term 2 writes entry 2; before the store answers, one of term 3 replaces it, and one of term 4, which
-    // has the old entry, puts it back.
+    // A leader of term 2 writes entry 2; before the store answers, one of term 3 replaces it, and
+    // one of term 4, which has the old entry, puts it back.
     step(state, appendOf(1, 2, { index: 1, term: 1 }, [entryAt(2, 2)]));
     const late = takeStoreAnswer(state);
     step(state, appendOf(2, 3, { index: 1, term: 1 }, [entryAt(2, 3)]));
@@ -106,7 +107,8 @@ describe('a late answer', () => {
     if (stored !== undefined) step(state, stored);
     const { storageApply } = takeReady(state);
     assert.deepEqual(storageApply?.entries, [removal]);
-    // It is still being applied when a snapshot arrives that was taken after replica 2 had come back.
+    // It is still being applied when a snapshot arrives that was taken after replica 2 had come
+    // back.
     const confState = { ...emptyConfState, voters: [1, 2, 3, 4] };
     const snapshot = { index: 9, term: 2, confState, data: new Uint8Array(0) };
     step(state, { type: 'installSnapshot', from: 1, to: 3, term: 2, snapshot });

@@ -1,6 +1,7 @@
-// One replica of a Raft group, as its node drives it: ticks, messages and proposals go in, a `Ready` comes out. Every
-// verb here that changes the state first records its input. This file handles what all messages have in common, the term
-// (§5.1), and passes each message on. The core performs no I/O, reads no clock and awaits nothing.
+// One replica of a Raft group, as its node drives it: ticks, messages and proposals go in, a
+// `Ready` comes out. Every verb here that changes the state first records its input. This file
+// handles what all messages have in common, the term (§5.1), and passes each message on. The core
+// performs no I/O, reads no clock and awaits nothing.
 
 import { assert } from '../base/assert.ts';
 import { type ConfChange, encodeConfChange } from './conf-change.ts';
@@ -147,8 +148,8 @@ export function propose(raft: Raft, entries: readonly ProposedEntry[]): ProposeO
 }
 
 /**
- * Appends a configuration change to the leader's log. One that is not allowed now becomes an empty entry. When the entry
- * is applied, the node calls `applyConfChange`.
+ * Appends a configuration change to the leader's log. One that is not allowed now becomes an empty
+ * entry. When the entry is applied, the node calls `applyConfChange`.
  */
 export function proposeConfChange(raft: Raft, change: ConfChange): ProposeOutcome {
   const bytes = encodeConfChange(change);
@@ -217,7 +218,8 @@ function stepTerm(state: RaftState, message: PeerMessage, term: Term): StepOutco
 }
 
 /**
- * A message of a later term makes this replica a follower in that term (§5.1), with three exceptions.
+ * A message of a later term makes this replica a follower in that term (§5.1), with three
+ * exceptions.
  *
  * @returns false when the message is to be ignored
  */
@@ -231,7 +233,8 @@ function tryAdoptTerm(state: RaftState, message: PeerMessage): boolean {
     // A pre-vote request changes no term (9.6).
     if (message.preVote) return true;
   }
-  // A granted pre-vote carries the term that the candidate would campaign in. No replica has reached that term yet.
+  // A granted pre-vote carries the term that the candidate would campaign in. No replica has
+  // reached that term yet.
   const isGrantedPreVote =
     message.type === 'requestVoteResponse' && message.preVote && !message.rejected;
   if (isGrantedPreVote) return true;
@@ -253,9 +256,9 @@ function isFromLeader(message: PeerMessage): boolean {
 /**
  * Tells a stale leader or candidate the current term (§5.1), and drops stale responses.
  *
- * The answer is needed only with pre-vote or check-quorum: there a replica with a higher term cannot spread it by
- * campaigning. Without them every campaign does. A campaign reaches only the voters that the candidate knows, so a group
- * whose members change needs one of the two options.
+ * The answer is needed only with pre-vote or check-quorum: there a replica with a higher term
+ * cannot spread it by campaigning. Without them every campaign does. A campaign reaches only the
+ * voters that the candidate knows, so a group whose members change needs one of the two options.
  */
 function handleOlderTerm(state: RaftState, message: PeerMessage): void {
   const { from } = message;
@@ -295,7 +298,8 @@ function dispatch(state: RaftState, message: PeerMessage): void {
         ? handleHeartbeatResponse(state, message)
         : ignore(state, message);
     case 'timeoutNow':
-      // Without a pre-vote: the leader itself asked for the election, so no healthy leader is disturbed.
+      // Without a pre-vote: the leader itself asked for the election, so no healthy leader is
+      // disturbed.
       return state.role === Role.follower
         ? startCampaign(state, 'transfer')
         : ignore(state, message);
@@ -348,12 +352,13 @@ function markApplied(state: RaftState, index: LogIndex, bytes: number): void {
 }
 
 /**
- * Makes an applied configuration change take effect. It has no effect when a later snapshot was restored before the node
- * applied the entry: the snapshot's configuration includes the change.
+ * Makes an applied configuration change take effect. It has no effect when a later snapshot was
+ * restored before the node applied the entry: the snapshot's configuration includes the change.
  *
  * @param index of the entry that holds the change
  * @returns the configuration from now on
- * @throws ConfChangeError the change is not allowed now: it was proposed without the check of `proposeConfChange`
+ * @throws ConfChangeError the change is not allowed now: it was proposed without the check of
+ *   `proposeConfChange`
  */
 export function applyConfChange(raft: Raft, change: ConfChange, index: LogIndex): ConfState {
   recordInput(raft, {
@@ -372,7 +377,8 @@ export function applyConfChange(raft: Raft, change: ConfChange, index: LogIndex)
     if (raft.config.stepDownOnRemoval) becomeFollower(raft, raft.currentTerm, undefined);
     return confState;
   }
-  // The new voters may already have a quorum for more entries, and new members should not wait for a heartbeat.
+  // The new voters may already have a quorum for more entries, and new members should not wait for
+  // a heartbeat.
   if (tryAdvanceCommitIndex(raft)) sendAppends(raft);
   else sendMissingEntries(raft);
   confirmRounds(raft);
@@ -381,8 +387,9 @@ export function applyConfChange(raft: Raft, change: ConfChange, index: LogIndex)
 }
 
 /**
- * Transfers leadership to `transferee`; a follower forwards the request to the leader. Ignored when no leader is known.
- * Success shows in the role. A transfer that fails is aborted after an election timeout.
+ * Transfers leadership to `transferee`; a follower forwards the request to the leader. Ignored when
+ * no leader is known. Success shows in the role. A transfer that fails is aborted after an election
+ * timeout.
  */
 export function transferLeadership(raft: Raft, transferee: ReplicaId): void {
   recordInput(raft, { kind: 'transferLeadership', transferee });
@@ -397,9 +404,9 @@ function startOrForwardTransfer(state: RaftState, transferee: ReplicaId): void {
 }
 
 /**
- * A follower forgets its leader without waiting for the election timeout, so that it can vote for another replica. The
- * leader keeps its role, and its next message makes this replica follow it again. Refused with lease reads, which rely on
- * followers that do not vote.
+ * A follower forgets its leader without waiting for the election timeout, so that it can vote for
+ * another replica. The leader keeps its role, and its next message makes this replica follow it
+ * again. Refused with lease reads, which rely on followers that do not vote.
  */
 export function forgetLeader(raft: Raft): void {
   recordInput(raft, { kind: 'forgetLeader' });
@@ -410,13 +417,19 @@ export function forgetLeader(raft: Raft): void {
   if (raft.role === Role.follower) setLeader(raft, undefined);
 }
 
-/** A leader whose node cannot work (its disk hangs, for example) gives up leadership, so that another replica can lead. */
+/**
+ * A leader whose node cannot work (its disk hangs, for example) gives up leadership, so that
+ * another replica can lead.
+ */
 export function stepDown(raft: Raft): void {
   recordInput(raft, { kind: 'stepDown' });
   if (raft.role === Role.leader) becomeFollower(raft, raft.currentTerm, undefined);
 }
 
-/** A granted vote is durable and is sent now: the election timeout starts again, so that the candidate has time to win. */
+/**
+ * A granted vote is durable and is sent now: the election timeout starts again, so that the
+ * candidate has time to win.
+ */
 export function restartElectionTimer(raft: Raft): void {
   recordInput(raft, { kind: 'restartElectionTimer' });
   if (raft.role !== Role.leader) raft.electionElapsed = 0;
@@ -430,8 +443,8 @@ export function skipElectionTimeout(raft: Raft): void {
 }
 
 /**
- * Requests a read index. The result appears in `Ready.readStates` with the same `context`. It may never appear: the node
- * then asks again.
+ * Requests a read index. The result appears in `Ready.readStates` with the same `context`. It may
+ * never appear: the node then asks again.
  *
  * @returns `dropped` when no leader is known or too many reads are waiting
  */
@@ -450,7 +463,10 @@ export function expireLease(raft: Raft): void {
   endLease(raft.reads);
 }
 
-/** The connection to `peer` was lost. Messages in flight may be lost, and if `peer` leads, its process may be dead. */
+/**
+ * The connection to `peer` was lost. Messages in flight may be lost, and if `peer` leads, its
+ * process may be dead.
+ */
 export function reportUnreachable(raft: Raft, peer: ReplicaId): void {
   recordInput(raft, { kind: 'reportUnreachable', peer });
   if (raft.leader === peer) suspectLeader(raft);
@@ -479,8 +495,8 @@ export function reportSnapshot(raft: Raft, peer: ReplicaId, succeeded: boolean):
 }
 
 /**
- * Tells the leader that the snapshot announced by `message` did not arrive in full, so that it need not wait for its
- * timeout. Does nothing when the announcement is not of the current term.
+ * Tells the leader that the snapshot announced by `message` did not arrive in full, so that it need
+ * not wait for its timeout. Does nothing when the announcement is not of the current term.
  */
 export function refuseSnapshot(raft: Raft, message: InstallSnapshot): void {
   recordInput(raft, { kind: 'refuseSnapshot', message: hollowInstallSnapshot(message) });
@@ -521,8 +537,8 @@ export function seedLog(raft: Raft, snapshot: Snapshot): void {
 }
 
 /**
- * Makes a voter the leader of the term of its stored seed. Every campaign is for a later term, so this is safe if the node
- * makes sure that at most one replica ever does it, and only once.
+ * Makes a voter the leader of the term of its stored seed. Every campaign is for a later term, so
+ * this is safe if the node makes sure that at most one replica ever does it, and only once.
  */
 export function inheritLeadership(raft: Raft): void {
   recordInput(raft, { kind: 'inheritLeadership' });

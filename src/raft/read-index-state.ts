@@ -1,5 +1,5 @@
-// The reads that a leader has yet to confirm, and its lease: data only. `read-index.ts` says how they are confirmed
-// (dissertation 6.4).
+// The reads that a leader has yet to confirm, and its lease: data only. `read-index.ts` says how
+// they are confirmed (dissertation 6.4).
 
 import { LazyMap } from '../base/lazy-collections.ts';
 import type { LogIndex, ReplicaId } from './types.ts';

@@ -1,7 +1,8 @@
-// Linearizable reads without a log entry (dissertation 6.4). The leader notes its commit index, confirms by a round of
-// heartbeats that it still leads, and lets the read happen once that index is applied. Rounds are numbered, and responses
-// name their round: a response to an earlier heartbeat must not confirm a later read.
-// In lease mode (6.4.1) a confirmed round also allows reads without a round for a limited time.
+// Linearizable reads without a log entry (dissertation 6.4). The leader notes its commit index,
+// confirms by a round of heartbeats that it still leads, and lets the read happen once that index
+// is applied. Rounds are numbered, and responses name their round: a response to an earlier
+// heartbeat must not confirm a later read. In lease mode (6.4.1) a confirmed round also allows
+// reads without a round for a limited time.
 
 import { assert, must } from '../base/assert.ts';
 import { termAt } from './log.ts';
@@ -11,12 +12,16 @@ import { send, sendHeartbeats } from './send.ts';
 import type { RaftConfig, RaftState } from './state.ts';
 import { type LogIndex, type ReadIndex, type ReplicaId, Role } from './types.ts';
 
-/** The leader accepts a read of its own or of a follower. @returns false when too many are waiting */
+/**
+ * The leader accepts a read of its own or of a follower.
+ * @returns false when too many are waiting
+ */
 export function handleReadIndex(state: RaftState, request: ReadRequest): boolean {
   assert(state.role === Role.leader, 'only a leader confirms reads');
   const { reads, config } = state;
   if (reads.waitingCount + reads.postponed.length >= config.pendingReadsMax) return false;
-  // Before its first commit a leader does not know the latest commit index (§8; dissertation 6.4, step 1).
+  // Before its first commit a leader does not know the latest commit index (§8; dissertation 6.4,
+  // step 1).
   if (!hasCommittedInTerm(state)) {
     reads.postponed.push(request);
     return true;
@@ -59,7 +64,10 @@ export function handleReadAck(state: RaftState, from: ReplicaId, round: number):
   confirmRounds(state);
 }
 
-/** Answers the reads whose rounds a quorum has acknowledged. Called after an acknowledgement and when the voters change. */
+/**
+ * Answers the reads whose rounds a quorum has acknowledged. Called after an acknowledgement and
+ * when the voters change.
+ */
 export function confirmRounds(state: RaftState): void {
   const { reads } = state;
   if (reads.rounds.length === 0) return;
@@ -139,8 +147,8 @@ function isLeaseValid(state: RaftState): boolean {
 }
 
 /**
- * How long a lease lasts. A follower does not vote for `electionTicks` of its own ticks. The first of them may follow at
- * once, so one tick does not count, and its clock may be faster than ours.
+ * How long a lease lasts. A follower does not vote for `electionTicks` of its own ticks. The first
+ * of them may follow at once, so one tick does not count, and its clock may be faster than ours.
  */
 function leaseTicks({ electionTicks, clockDriftBound }: RaftConfig): number {
   return Math.floor((electionTicks - 1) * (1 - clockDriftBound));

@@ -1,7 +1,7 @@
-// The work that the core hands to its node: what to store, send and apply.
-// Asynchronous mode: a storage request carries the messages that may be sent once it is durable (thesis 10.2.1: the
-// leader writes in parallel with its followers). Synchronous mode: the node stores everything in the `Ready`, sends the
-// messages, applies the entries, and calls `advance`.
+// The work that the core hands to its node: what to store, send and apply. Asynchronous mode: a
+// storage request carries the messages that may be sent once it is durable (thesis 10.2.1: the
+// leader writes in parallel with its followers). Synchronous mode: the node stores everything in
+// the `Ready`, sends the messages, applies the entries, and calls `advance`.
 
 import type {
   Entry,
@@ -65,13 +65,15 @@ export interface Ready {
   readonly messages: readonly PeerMessage[];
   readonly readStates: readonly ReadState[];
   /**
-   * Whether `hardState` and `entries` must survive a power loss before the messages are sent. A `snapshot` always must.
+   * Whether `hardState` and `entries` must survive a power loss before the messages are sent. A
+   * `snapshot` always must.
    */
   readonly mustSync: boolean;
   /**
-   * Whether the commit index in `hardState` must survive a power loss as well. It must when it passes a configuration
-   * change. A replica that forgot that the change was committed would use the old members again, and after the next
-   * change the old members might have a quorum that the present ones know nothing of.
+   * Whether the commit index in `hardState` must survive a power loss as well. It must when it
+   * passes a configuration change. A replica that forgot that the change was committed would use
+   * the old members again, and after the next change the old members might have a quorum that the
+   * present ones know nothing of.
    */
   readonly mustKeepCommit: boolean;
   /** Asynchronous mode only. */

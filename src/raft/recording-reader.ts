@@ -1,5 +1,5 @@
-// Reads a recording that `recording.ts` wrote: the initial state, every input since then with the answers that the core
-// got while handling it, and the current state, as plain JSON values.
+// Reads a recording that `recording.ts` wrote: the initial state, every input since then with the
+// answers that the core got while handling it, and the current state, as plain JSON values.
 
 import { assert, must } from '../base/assert.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';

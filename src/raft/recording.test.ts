@@ -1,5 +1,6 @@
-// What a core records of its inputs: every verb, every form of a message, no payload, within its bounds, and next to
-// nothing while nothing happens. That it can be replayed is tested in `replay.test.ts`.
+// What a core records of its inputs: every verb, every form of a message, no payload, within its
+// bounds, and next to nothing while nothing happens. That it can be replayed is tested in
+// `replay.test.ts`.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

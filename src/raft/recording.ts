@@ -1,7 +1,8 @@
-// Records the last inputs of a core, always, for the crash report of a replica that breaks an invariant. Every message
-// passes through here. So frequent inputs are written as a few 32-bit words, relative to the start of their segment,
-// without any allocation. Rare inputs, and those that do not fit, are kept as objects next to the words. There are two
-// segments, each of which begins with a copy of the state and can be replayed from there. When the newer one is full, the
+// Records the last inputs of a core, always, for the crash report of a replica that breaks an
+// invariant. Every message passes through here. So frequent inputs are written as a few 32-bit
+// words, relative to the start of their segment, without any allocation. Rare inputs, and those
+// that do not fit, are kept as objects next to the words. There are two segments, each of which
+// begins with a copy of the state and can be replayed from there. When the newer one is full, the
 // older one is dropped. `recording-reader.ts` reads this format.
 
 import { must } from '../base/assert.ts';
@@ -58,9 +59,10 @@ export const codeMask = 0x1f;
 const numberMax = 0x3ff_ffff;
 
 /**
- * Mixed entries are written as pairs: a payload size, and the number of consecutive entries that have it. In place of the
- * size, `term` announces the term of the following entries, relative to the segment's, which is the initial one; and
- * `confChange` a configuration change, whose payload is among the objects.
+ * Mixed entries are written as pairs: a payload size, and the number of consecutive entries that
+ * have it. In place of the size, `term` announces the term of the following entries, relative to
+ * the segment's, which is the initial one; and `confChange` a configuration change, whose payload
+ * is among the objects.
  */
 export const Mark = { term: -1, confChange: -2 } as const;
 /** Written for a heartbeat without a read round. */
@@ -82,7 +84,8 @@ export interface Segment {
 export type RecordedObject = CoreInput | CoreAnswer | string;
 
 export interface Recording {
-  // The newer segment. The fields that every input needs come first, so that they share a cache line.
+  // The newer segment. The fields that every input needs come first, so that they share a cache
+  // line.
   words: Int32Array;
   /** Where the next word goes. */
   at: number;
@@ -110,7 +113,10 @@ export interface Recording {
 
 /** Words of an input without its entries. */
 const inputWordsMax = 8;
-/** The most that V8 keeps inside its heap, where it is cheap. The segment of a busy partition soon grows to its full size. */
+/**
+ * The most that V8 keeps inside its heap, where it is cheap. The segment of a busy partition soon
+ * grows to its full size.
+ */
 const firstWords = 16;
 const growthFactor = 8;
 /** Longer cycles are not compared with the previous one. */
@@ -251,8 +257,9 @@ export function recordMessage(raft: Raft, message: Message): void {
   recordInput(raft, { kind: 'step', message: hollowMessage(message) });
 }
 
-// The frequent messages each have their own function, with much the same code. Sharing it would cost as much as the
-// writing: calls, and property reads on objects of different shapes. Messages that do not fit are recorded as rare ones.
+// The frequent messages each have their own function, with much the same code. Sharing it would
+// cost as much as the writing: calls, and property reads on objects of different shapes. Messages
+// that do not fit are recorded as rare ones.
 
 export function recordStorageAppended(raft: Raft, message: StorageAppended): void {
   const { recording } = raft;
@@ -447,7 +454,10 @@ export function recordEntries(recording: Recording, entries: readonly Entry[] | 
   putObject(recording, { kind: 'entries', entries: runsOf(entries) });
 }
 
-/** @returns false when they are not contiguous or their terms do not fit: the caller then removes what was written */
+/**
+ * @returns false when they are not contiguous or their terms do not fit: the caller then removes
+ *   what was written
+ */
 function tryPutEntries(
   recording: Recording,
   entries: readonly Entry[],

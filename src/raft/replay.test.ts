@@ -1,5 +1,6 @@
-// A recording is done again on a fresh core, which must report the same events and end in exactly the state of the
-// recorded one: over random schedules, with rings so small that they wrap many times, in both storage modes.
+// A recording is done again on a fresh core, which must report the same events and end in exactly
+// the state of the recorded one: over random schedules, with rings so small that they wrap many
+// times, in both storage modes.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,5 +1,6 @@
-// Replays a recording: a new core in the recorded initial state gets the same inputs and the same answers. The core is
-// deterministic, so it must make the same decisions and end in the same state, even if an input breaks an invariant.
+// Replays a recording: a new core in the recorded initial state gets the same inputs and the same
+// answers. The core is deterministic, so it must make the same decisions and end in the same state,
+// even if an input breaks an invariant.
 
 import { asError } from '../base/thrown.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
@@ -38,8 +39,9 @@ export interface CoreChange {
 
 export interface ReplayOutcome {
   /**
-   * `ended`: all inputs were replayed. `failed`: the core threw `error` in the last step. `diverged`: it asked for other
-   * answers than the recorded core, so the replay could not continue.
+   * `ended`: all inputs were replayed. `failed`: the core threw `error` in the last step.
+   * `diverged`: it asked for other answers than the recorded core, so the replay could not
+   * continue.
    */
   readonly kind: 'ended' | 'failed' | 'diverged';
   readonly error: Error | undefined;

@@ -1,5 +1,6 @@
-// The leader's side of log replication (§5.3, §5.4.2): it appends proposals to its log, follows what each peer has
-// stored, and advances the commit index. Flow control follows dissertation 10.2.1; `send.ts` makes the messages.
+// The leader's side of log replication (§5.3, §5.4.2): it appends proposals to its log, follows
+// what each peer has stored, and advances the commit index. Flow control follows dissertation
+// 10.2.1; `send.ts` makes the messages.
 
 import { assert, must } from '../base/assert.ts';
 import { type ConfChange, decodeConfChange } from './conf-change.ts';
@@ -80,8 +81,8 @@ function dropReason(state: RaftState): DropReason | undefined {
 }
 
 /**
- * Allows one configuration change at a time, and only a valid one (dissertation 4.1, 4.3). A refused change is replaced
- * by an empty entry, so that the other proposals keep their indexes.
+ * Allows one configuration change at a time, and only a valid one (dissertation 4.1, 4.3). A
+ * refused change is replaced by an empty entry, so that the other proposals keep their indexes.
  */
 function checkedConfChange(
   state: RaftState,
@@ -105,8 +106,8 @@ export function confChangeRefusal(state: RaftState, change: ConfChange): string 
     return `a change at index ${pendingConfChangeIndex} may not be applied yet`;
   }
   try {
-    // An invalid change must not be committed: it would stop every replica that applies it. The configuration cannot
-    // change before then, because only one change is under way at a time.
+    // An invalid change must not be committed: it would stop every replica that applies it. The
+    // configuration cannot change before then, because only one change is under way at a time.
     changedConfState(confState, change);
     return undefined;
   } catch (error) {
@@ -115,7 +116,10 @@ export function confChangeRefusal(state: RaftState, change: ConfChange): string 
   }
 }
 
-/** Gives the proposals their index and term and appends them. @returns false when the uncommitted tail is full */
+/**
+ * Gives the proposals their index and term and appends them.
+ * @returns false when the uncommitted tail is full
+ */
 export function tryAppend(state: RaftState, proposals: readonly ProposedEntry[]): boolean {
   const { log, currentTerm: term } = state;
   const entries = new Array<Entry>(proposals.length);
@@ -142,9 +146,9 @@ export function tryAppend(state: RaftState, proposals: readonly ProposedEntry[])
 }
 
 /**
- * Whether the uncommitted tail has room for `bytes` more of payload. One proposal of any size fits an empty tail, and an
- * empty entry (a new leader's first, or the one that leaves a joint configuration) always fits. Otherwise the limit could
- * block the group for ever.
+ * Whether the uncommitted tail has room for `bytes` more of payload. One proposal of any size fits
+ * an empty tail, and an empty entry (a new leader's first, or the one that leaves a joint
+ * configuration) always fits. Otherwise the limit could block the group for ever.
  */
 export function hasRoomFor({ uncommittedBytes, config }: RaftState, bytes: number): boolean {
   if (uncommittedBytes === 0 || bytes === 0) return true;
@@ -168,7 +172,8 @@ export function handleAppendEntriesResponse(
   }
   progress.isRecentlyActive = true;
   if (!message.rejected && message.index > state.log.lastIndex) {
-    // No peer can have stored more than the leader sent. One that claims to is faulty and must not count.
+    // No peer can have stored more than the leader sent. One that claims to is faulty and must not
+    // count.
     state.config.trace?.({ type: 'ignored', message, reason: 'impossibleAck' });
     return;
   }
@@ -176,16 +181,20 @@ export function handleAppendEntriesResponse(
   else advance(state, progress, message);
 }
 
-/** The follower's log does not match at the probed index: probe lower, past all entries that cannot match (§5.3). */
+/**
+ * The follower's log does not match at the probed index: probe lower, past all entries that cannot
+ * match (§5.3).
+ */
 function retreat(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
   const { hintIndex, hintTerm } = message;
   if (progress.state === 'snapshot') {
-    // The snapshot was refused, so another is sent once the peer responds again. Any other refusal is older than the
-    // snapshot.
+    // The snapshot was refused, so another is sent once the peer responds again. Any other refusal
+    // is older than the snapshot.
     if (message.index === progress.snapshotIndex) abandonSnapshot(progress);
     return;
   }
-  // The follower has skipped its entries that cannot match our terms. Skip ours that cannot match its term.
+  // The follower has skipped its entries that cannot match our terms. Skip ours that cannot match
+  // its term.
   const nextHint =
     hintTerm > 0 ? conflictHint(state.log, { index: hintIndex, term: hintTerm }).index : hintIndex;
   if (!tryRetreat(progress, { refusedIndex: message.index, hintIndex: nextHint })) return;
@@ -249,7 +258,8 @@ export function handleHeartbeatResponse(state: RaftState, message: HeartbeatResp
   }
   progress.isRecentlyActive = true;
   progress.isPaused = false;
-  // The peer is reachable, so lost entries can be sent again. An empty append is enough to end a probe.
+  // The peer is reachable, so lost entries can be sent again. An empty append is enough to end a
+  // probe.
   if (progress.matchIndex < state.log.lastIndex || progress.state === 'probe') {
     trySendAppend(state, message.from, progress, true);
   }
@@ -303,7 +313,8 @@ export function handleStorageReady(state: RaftState): void {
 export function tryAutoLeave(state: RaftState): void {
   if (state.role !== Role.leader || !state.confState.autoLeave) return;
   if (state.log.appliedIndex < state.pendingConfChangeIndex) return;
-  // Dropped while leadership is being transferred: the next heartbeat, or the next leader, proposes it again.
+  // Dropped while leadership is being transferred: the next heartbeat, or the next leader, proposes
+  // it again.
   proposeEntries(state, [proposedEntry(EntryKind.confChange)]);
 }
 

@@ -1,5 +1,6 @@
-// The messages that a replica sends. All of them go through `send`, which holds back those that depend on unstored
-// state. A leader's appends, snapshots and heartbeats are made here (§5.2, §5.3, §7).
+// The messages that a replica sends. All of them go through `send`, which holds back those that
+// depend on unstored state. A leader's appends, snapshots and heartbeats are made here (§5.2, §5.3,
+// §7).
 
 import { assert } from '../base/assert.ts';
 import { isFull } from './inflights.ts';
@@ -48,7 +49,8 @@ export function sendMissingEntries(state: RaftState): void {
 /**
  * Sends one append, or a snapshot when the entries are compacted.
  *
- * @param sendIfEmpty whether to send an append without entries, which still carries the commit index
+ * @param sendIfEmpty whether to send an append without entries, which still carries the commit
+ *   index
  * @returns whether something was sent
  */
 export function trySendAppend(
@@ -63,7 +65,8 @@ export function trySendAppend(
   const prevLogIndex = progress.nextIndex - 1;
   const prevLogTerm = termAt(log, prevLogIndex);
   if (prevLogTerm === undefined) return trySendSnapshot(state, to, progress);
-  // Only empty appends pass a full window: their response shows whether all messages in flight were lost.
+  // Only empty appends pass a full window: their response shows whether all messages in flight were
+  // lost.
   const isWindowFull = progress.state === 'replicate' && isFull(progress.inflights);
   const entries = isWindowFull ? [] : entriesToSend(log, progress.nextIndex, config.appendBytesMax);
   if (entries === undefined) return false;
@@ -103,8 +106,9 @@ export function trySendSnapshot(state: RaftState, to: ReplicaId, progress: Progr
 }
 
 /**
- * Sends every peer a heartbeat. It has no `prevLogIndex` to check, so it commits only entries that are known to match.
- * The latest read round travels with it; a response confirms the earlier ones too.
+ * Sends every peer a heartbeat. It has no `prevLogIndex` to check, so it commits only entries that
+ * are known to match. The latest read round travels with it; a response confirms the earlier ones
+ * too.
  */
 export function sendHeartbeats(state: RaftState): void {
   const { id: from, currentTerm: term, log, reads } = state;

@@ -1,5 +1,6 @@
-// The state of one replica: Figure 2 of the paper, what a leader and a candidate add to it, and the pending output. It is
-// one struct; the other files of this folder are functions over it, and only they change it.
+// The state of one replica: Figure 2 of the paper, what a leader and a candidate add to it, and the
+// pending output. It is one struct; the other files of this folder are functions over it, and only
+// they change it.
 
 import { assert } from '../base/assert.ts';
 import { LazyMap } from '../base/lazy-collections.ts';
@@ -26,8 +27,8 @@ import {
 export interface InitialState {
   readonly hardState: HardState;
   /**
-   * The configuration at `appliedIndex`. No entry names a group's first members. So every log must begin after a snapshot
-   * that does, or replicas that join later would never learn of them.
+   * The configuration at `appliedIndex`. No entry names a group's first members. So every log must
+   * begin after a snapshot that does, or replicas that join later would never learn of them.
    */
   readonly confState: ConfState;
   /** The log begins after this position. */
@@ -68,13 +69,14 @@ export interface RaftConfig {
   /** Ask for pre-votes before campaigning (thesis 9.6). */
   readonly preVote: boolean;
   /**
-   * `safe`: a round of heartbeats confirms each read index. `lease`: none is needed while the leader's lease is valid
-   * (thesis 6.4.1). A lease relies on clocks and requires `checkQuorum`.
+   * `safe`: a round of heartbeats confirms each read index. `lease`: none is needed while the
+   * leader's lease is valid (thesis 6.4.1). A lease relies on clocks and requires `checkQuorum`.
    */
   readonly reads: 'safe' | 'lease';
   /**
-   * Lease reads: how much faster another replica's clock may run, as a fraction in [0, 1). The lease lasts
-   * floor((electionTicks − 1) × (1 − bound)) ticks, counted from when the heartbeats of a confirmed round were sent.
+   * Lease reads: how much faster another replica's clock may run, as a fraction in [0, 1). The
+   * lease lasts floor((electionTicks − 1) × (1 − bound)) ticks, counted from when the heartbeats of
+   * a confirmed round were sent.
    */
   readonly clockDriftBound: number;
   /** Refuse configuration changes that cannot be applied. Off only in scripted test scenarios. */
@@ -82,8 +84,9 @@ export interface RaftConfig {
   /** A leader that is no longer a voter steps down as soon as the change is applied. */
   readonly stepDownOnRemoval: boolean;
   /**
-   * Election priority, 0 … `priorityMax`. Each step below the maximum lengthens the election timeout by
-   * `electionTicks`. A replica with priority 0 campaigns only when leadership is transferred to it.
+   * Election priority, 0 … `priorityMax`. Each step below the maximum lengthens the election
+   * timeout by `electionTicks`. A replica with priority 0 campaigns only when leadership is
+   * transferred to it.
    */
   readonly priority: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
@@ -120,9 +123,9 @@ export interface RaftState {
   heartbeatElapsed: number;
   randomizedElectionTicks: number;
   /**
-   * Lease mode: ticks for which this replica neither votes nor campaigns, except in a leadership transfer. The lease of a
-   * leader relies on it: each of its messages renews the embargo, a restart assumes one, and a later term does not end
-   * it.
+   * Lease mode: ticks for which this replica neither votes nor campaigns, except in a leadership
+   * transfer. The lease of a leader relies on it: each of its messages renews the embargo, a
+   * restart assumes one, and a later term does not end it.
    */
   voteEmbargoTicks: number;
 
@@ -158,7 +161,8 @@ export function newRaftState(config: RaftConfig): RaftState {
     compacted: initial.compacted,
     lastIndex: initial.lastIndex,
     termRuns: initial.termRuns,
-    // The stored commit index may be older than `appliedIndex`, and every applied entry was committed.
+    // The stored commit index may be older than `appliedIndex`, and every applied entry was
+    // committed.
     commitIndex: Math.max(initial.hardState.commitIndex, initial.appliedIndex),
     appliedIndex: initial.appliedIndex,
   });

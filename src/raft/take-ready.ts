@@ -1,5 +1,5 @@
-// Collects the pending output in a `Ready`. Both storage modes use the same answers to storage work: in asynchronous mode
-// the node passes them to `step`, in synchronous mode `advance` does.
+// Collects the pending output in a `Ready`. Both storage modes use the same answers to storage
+// work: in asynchronous mode the node passes them to `step`, in synchronous mode `advance` does.
 
 import { assert } from '../base/assert.ts';
 import {
@@ -145,9 +145,9 @@ function responsesOf(
 }
 
 /**
- * The answer that the store will give: all present entries are durable. It names the current term, because other leaders
- * may replace entries before it arrives. Then an entry with the same index and term may be in the log again, and not yet
- * durable.
+ * The answer that the store will give: all present entries are durable. It names the current term,
+ * because other leaders may replace entries before it arrives. Then an entry with the same index
+ * and term may be in the log again, and not yet durable.
  */
 function storageAppended(
   state: RaftState,

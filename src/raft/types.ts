@@ -1,5 +1,6 @@
-// The data types of one Raft group: indexes, terms, entries, configurations, hard state and messages.
-// Names and meanings follow Figure 2 of the Raft paper and the dissertation (chapters 3, 4 and 6).
+// The data types of one Raft group: indexes, terms, entries, configurations, hard state and
+// messages. Names and meanings follow Figure 2 of the Raft paper and the dissertation (chapters 3,
+// 4 and 6).
 
 import { assert } from '../base/assert.ts';
 import { plainConstructor, type Unfinished } from '../base/plain-object.ts';
@@ -24,8 +25,8 @@ export const EntryKind = { normal: 0, confChange: 1 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
 
 /**
- * One entry of the log. The payload is `bytes[start, end)`. Entries that were proposed or received together share one
- * buffer, so that a contiguous range can be stored and sent without a copy.
+ * One entry of the log. The payload is `bytes[start, end)`. Entries that were proposed or received
+ * together share one buffer, so that a contiguous range can be stored and sent without a copy.
  *
  * Invariant: `bytes` never changes after the entry is created.
  */
@@ -101,7 +102,10 @@ export interface HardState {
 
 export const emptyHardState: HardState = { term: 0, votedFor: undefined, commitIndex: 0 };
 
-/** The members of the group (dissertation 4.3). Lists are ascending. A joint configuration has `votersOutgoing`. */
+/**
+ * The members of the group (dissertation 4.3). Lists are ascending. A joint configuration has
+ * `votersOutgoing`.
+ */
 export interface ConfState {
   readonly voters: readonly ReplicaId[];
   readonly votersOutgoing: readonly ReplicaId[];
@@ -152,9 +156,9 @@ export interface AppendEntries extends Envelope {
 }
 
 /**
- * Response to `appendEntries` and `installSnapshot`, sent when the entries it acknowledges are durable.
- * Success: the log matches the leader's up to `index`, inclusive.
- * Rejection: `index` is the rejected `prevLogIndex`, and the hint is the highest position at which the logs may match.
+ * Response to `appendEntries` and `installSnapshot`, sent when the entries it acknowledges are
+ * durable. Success: the log matches the leader's up to `index`, inclusive. Rejection: `index` is
+ * the rejected `prevLogIndex`, and the hint is the highest position at which the logs may match.
  */
 export interface AppendEntriesResponse extends Envelope {
   readonly type: 'appendEntriesResponse';
@@ -181,7 +185,10 @@ export interface RequestVoteResponse extends Envelope {
   readonly type: 'requestVoteResponse';
   readonly preVote: boolean;
   readonly rejected: boolean;
-  /** The end of the voter's log. The vote counts only if the candidate's log is still at least as up to date. */
+  /**
+   * The end of the voter's log. The vote counts only if the candidate's log is still at least as up
+   * to date.
+   */
   readonly lastLogIndex: LogIndex;
   readonly lastLogTerm: Term;
   /** The voter's commit index, which may be ahead of the candidate's. */
@@ -189,7 +196,10 @@ export interface RequestVoteResponse extends Envelope {
   readonly commitTerm: Term;
 }
 
-/** Maintains the leader's authority. It has no `prevLogIndex`, so it may commit only entries that are known to match. */
+/**
+ * Maintains the leader's authority. It has no `prevLogIndex`, so it may commit only entries that
+ * are known to match.
+ */
 export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat';
   /** min(matchIndex of the receiver, commitIndex of the leader). */
@@ -249,7 +259,10 @@ export type PeerMessage =
 
 export type PeerMessageType = PeerMessage['type'];
 
-/** Answer of the local storage: entries up to `last` and the snapshot, if any, are durable. `term` was current then. */
+/**
+ * Answer of the local storage: entries up to `last` and the snapshot, if any, are durable. `term`
+ * was current then.
+ */
 export interface StorageAppended {
   readonly type: 'storageAppended';
   readonly term: Term;

@@ -32,7 +32,9 @@ export interface Context {
    */
   readonly lines: Map<string | symbol, Set<Waiter>>;
   waiterCount: number;
-  /** Writes of `take` that are under way, by queue. One item must not make every idle worker write. */
+  /**
+   * Writes of `take` that are under way, by queue. One item must not make every idle worker write.
+   */
   readonly takingCounts: Map<string, number>;
   /** Writes that have no answer yet. */
   writeCount: number;
@@ -99,7 +101,10 @@ export async function ask<Fields, Result>(
  */
 const listenersOf = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that stops listening. */
+/**
+ * Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that
+ * stops listening.
+ */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
   if (signal === undefined || signal.aborted) return () => {};

@@ -19,7 +19,8 @@ export function enterEra(state: State, { index, timestamp }: CommandEntry): void
   if (era <= (state.era ?? 0)) return;
   state.era = era;
   const last = Math.max(state.lastToken, state.lastItemId, state.revision);
-  // Two clusters from one backup share nothing but the time, and no counter gains a million per second.
+  // Two clusters from one backup share nothing but the time, and no counter gains a million per
+  // second.
   const microseconds = timestampWallMs(timestamp) * 1_000;
   const isTimeUsable = last < microseconds && microseconds < microsecondsMax;
   const floor = isTimeUsable ? microseconds : last + blindSkip + (index % blindSkip);

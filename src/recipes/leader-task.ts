@@ -1,5 +1,6 @@
-// A task that runs on the leader of the partition. Leadership alone cannot keep two runs apart: a new leader is elected
-// while the old one still works. So the task also holds a lock, which is released only when the run has ended.
+// A task that runs on the leader of the partition. Leadership alone cannot keep two runs apart: a
+// new leader is elected while the old one still works. So the task also holds a lock, which is
+// released only when the run has ended.
 
 import * as v from 'valibot';
 import { type Context, onAbort, pollMs, sleep } from './context.ts';
@@ -9,9 +10,10 @@ import { optionsCheck } from './operation.ts';
 import { waitFor } from './waiting.ts';
 
 /**
- * Works until `signal` is aborted. The run has ended when that has happened and the returned promise has settled. Two runs
- * never overlap if each ends within `leaseMs / 4` of the time at which its signal is due, pauses of the process included,
- * and no monotonic clock is more than 9 % faster than another.
+ * Works until `signal` is aborted. The run has ended when that has happened and the returned
+ * promise has settled. Two runs never overlap if each ends within `leaseMs / 4` of the time at
+ * which its signal is due, pauses of the process included, and no monotonic clock is more than 9 %
+ * faster than another.
  */
 export type Task = (run: Pick<Lease, 'token' | 'signal' | 'isHeld'>) => unknown;
 
@@ -131,7 +133,10 @@ function isLeader({ node, partition }: Context): boolean {
   return node.isLeader(partition.partitionId);
 }
 
-/** Whether the error only says that the work was told to stop, by `signal` or by the end of the node. */
+/**
+ * Whether the error only says that the work was told to stop, by `signal` or by the end of the
+ * node.
+ */
 function isDueTo(signal: AbortSignal, error: unknown): boolean {
   const { name, code } = (error ?? {}) as Record<string, unknown>;
   return (

@@ -18,7 +18,10 @@ export const aLeaseRequest: {
   leaseMs: aNumber(100, 86_400_000),
 };
 
-/** Returns the token of the new lease. Must come before any other change of a command. @throws STATE_FULL */
+/**
+ * Returns the token of the new lease. Must come before any other change of a command.
+ * @throws STATE_FULL
+ */
 export function addLease(state: State, lease: Omit<StoredLease, 'renewalCount'>): number {
   if (state.leases.size >= limits.leasesMax) throw stateFull('leasesMax');
   state.lastToken += 1;

@@ -16,7 +16,10 @@ import { anOption, optionsCheck } from './operation.ts';
 import { checkPatience } from './waiting.ts';
 
 export interface LeaseOptions {
-  /** How long the others wait for a holder that has fallen silent: 100 … 86_400_000 milliseconds (default 10_000). */
+  /**
+   * How long the others wait for a holder that has fallen silent: 100 … 86_400_000 milliseconds
+   * (default 10_000).
+   */
   readonly leaseMs?: number;
 }
 
@@ -26,13 +29,21 @@ export interface Lease extends AsyncDisposable {
   readonly token: number;
   /** Aborted when the lease ends, for whatever reason. Stop the work then. */
   readonly signal: AbortSignal;
-  /** Asks the clocks, so it is right even after a pause of the process or a suspend, before `signal` has been aborted. */
+  /**
+   * Asks the clocks, so it is right even after a pause of the process or a suspend, before `signal`
+   * has been aborted.
+   */
   isHeld(): boolean;
-  /** Idempotent, and never rejects: if the cluster is not reached within `leaseMs`, the lease expires. */
+  /**
+   * Idempotent, and never rejects: if the cluster is not reached within `leaseMs`, the lease
+   * expires.
+   */
   release(): Promise<void>;
 }
 
-/** A lease, the result of the command that made it, and a way to stop renewing it without a write. */
+/**
+ * A lease, the result of the command that made it, and a way to stop renewing it without a write.
+ */
 export interface Holding<Grant> {
   readonly lease: Lease;
   readonly grant: Grant;

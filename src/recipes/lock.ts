@@ -15,12 +15,16 @@ export interface LockHolder {
   readonly token: number;
 }
 
-/** A lock of the whole cluster. It is not reentrant: a second call of its holder waits like any other. */
+/**
+ * A lock of the whole cluster. It is not reentrant: a second call of its holder waits like any
+ * other.
+ */
 export interface Lock {
   /**
    * Acquires the lock, runs `work`, and releases it.
    *
-   * @throws LEASE_LOST `work` has finished, but the lease had ended before; what `work` throws; as `acquire`
+   * @throws LEASE_LOST `work` has finished, but the lease had ended before; what `work` throws; as
+   *   `acquire`
    */
   run<Result>(
     work: (lease: Omit<Lease, 'release' | typeof Symbol.asyncDispose>) => Result | Promise<Result>,
@@ -28,7 +32,10 @@ export interface Lock {
   ): Promise<Result>;
   /** Waits for the lock. @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL */
   acquire(options?: PatienceOptions): Promise<Lease>;
-  /** Resolves with undefined if somebody holds the lock. @throws STATE_FULL, LEASE_LOST, and as `replicate` */
+  /**
+   * Resolves with undefined if somebody holds the lock.
+   * @throws STATE_FULL, LEASE_LOST, and as `replicate`
+   */
   tryAcquire(options?: WaitOptions): Promise<Lease | undefined>;
   /** Who holds the lock according to the log. */
   holder(options?: ReadOptions): Promise<LockHolder | undefined>;

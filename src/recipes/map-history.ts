@@ -1,4 +1,5 @@
-// The latest changes of all maps of a partition, and from which revisions a watcher can continue with them.
+// The latest changes of all maps of a partition, and from which revisions a watcher can continue
+// with them.
 
 import { limits, type State, type StoredChange, sizeOf } from './state.ts';
 
@@ -62,7 +63,10 @@ function noteDropped(state: State, { name, revision }: StoredChange): void {
   }
 }
 
-/** Lets the revisions continue after `floor`. The history moves up with them, so that its positions stay consecutive. */
+/**
+ * Lets the revisions continue after `floor`. The history moves up with them, so that its positions
+ * stay consecutive.
+ */
 export function skipRevisions(state: State, floor: number): void {
   const moved = [...state.history];
   state.history.clear();

@@ -62,11 +62,18 @@ export interface ReplicatedMap<Value> {
   entry(key: string, options?: ReadOptions): Promise<MapEntry<Value> | undefined>;
   /** The entries at one moment, in the order of their revisions. */
   entries(options?: ReadOptions & { readonly prefix?: string }): Promise<MapEntry<Value>[]>;
-  /** Resolves with the new revision, or undefined if `ifRevision` does not hold. @throws STATE_FULL, and as `replicate` */
+  /**
+   * Resolves with the new revision, or undefined if `ifRevision` does not hold.
+   * @throws STATE_FULL, and as `replicate`
+   */
   set(key: string, value: Value, options?: MapWriteOptions): Promise<number | undefined>;
   /** Resolves with whether the key was deleted. */
   delete(key: string, options?: MapWriteOptions): Promise<boolean>;
-  /** Every change once, in order. @throws REVISION_GONE the watcher is too far behind, or its revision was lost in a restore or recovery; ABORTED, NODE_CLOSED */
+  /**
+   * Every change once, in order.
+   * @throws REVISION_GONE the watcher is too far behind, or its revision was lost in a restore or
+   *   recovery; ABORTED, NODE_CLOSED
+   */
   watch(options?: WatchOptions): AsyncGenerator<MapChange<Value>, void, undefined>;
 }
 

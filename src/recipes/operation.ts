@@ -1,4 +1,5 @@
-// A command or query of a recipe: its name in the log, the shape of its fields, and what it does with the state.
+// A command or query of a recipe: its name in the log, the shape of its fields, and what it does
+// with the state.
 
 import * as v from 'valibot';
 import { KommanderError } from '../index.ts';
@@ -46,7 +47,10 @@ export function operation<Shape extends v.ObjectEntries, Result>(
   return { kind, check: checkOf(v.object(shape)), run };
 }
 
-/** A function that throws INVALID_ARGUMENT for bad or unknown options: a misspelt condition must not be ignored. */
+/**
+ * A function that throws INVALID_ARGUMENT for bad or unknown options: a misspelt condition must not
+ * be ignored.
+ */
 export function optionsCheck(shape: v.ObjectEntries): (options: unknown) => void {
   const message = `the options are ${Object.keys(shape).join(', ')}`;
   return checkOf(v.optional(v.strictObject(shape, message)));
@@ -64,7 +68,10 @@ function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
   };
 }
 
-/** Runs whichever of `operations` a call names. The call is checked here again, because anybody may have written it. */
+/**
+ * Runs whichever of `operations` a call names. The call is checked here again, because anybody may
+ * have written it.
+ */
 export function runnerOf(operations: readonly Operation[]): (state: State, call: Call) => unknown {
   const byKind = new Map(operations.map((each) => [each.kind, each]));
   return (state, call) => {

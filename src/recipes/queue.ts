@@ -25,7 +25,8 @@ export interface Job<Value> extends Lease {
   /** 1 when the item is taken for the first time. */
   readonly attempt: number;
   /**
-   * Removes the item for good. Further calls get the same answer. After an error the lease is no longer renewed.
+   * Removes the item for good. Further calls get the same answer. After an error the lease is no
+   * longer renewed.
    *
    * @throws LEASE_LOST the item has returned to the queue; as `replicate`
    */
@@ -38,7 +39,10 @@ export interface QueueSize {
 }
 
 export interface Queue<Value> {
-  /** Adds a value of JSON at the end, and resolves with its id. @throws STATE_FULL, and as `replicate` */
+  /**
+   * Adds a value of JSON at the end, and resolves with its id.
+   * @throws STATE_FULL, and as `replicate`
+   */
   push(value: Value, options?: RecipeWriteOptions): Promise<number>;
   /** Waits for the first item. @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL */
   take(options?: PatienceOptions): Promise<Job<Value>>;

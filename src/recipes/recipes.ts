@@ -38,17 +38,23 @@ export interface RecipesOptions {
   readonly clock?: Clock;
 }
 
-/** A name has 1 to 256 characters, and means the same thing on every node. Nothing needs to be created first. */
+/**
+ * A name has 1 to 256 characters, and means the same thing on every node. Nothing needs to be
+ * created first.
+ */
 export interface Recipes extends AsyncDisposable {
   map<Value = unknown>(name: string): ReplicatedMap<Value>;
   lock(name: string, options?: LeaseOptions): Lock;
   sequence(name: string): Sequence;
   queue<Value = unknown>(name: string, options?: LeaseOptions): Queue<Value>;
-  /** Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every node. */
+  /**
+   * Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every
+   * node.
+   */
   leaderTask(name: string, task: Task, options?: LeaderTaskOptions): LeaderTask;
   /**
-   * Stops the leader tasks and waits for them, then ends all waits with NODE_CLOSED. Held leases are no longer renewed,
-   * but not released, because their work may still run. Idempotent.
+   * Stops the leader tasks and waits for them, then ends all waits with NODE_CLOSED. Held leases
+   * are no longer renewed, but not released, because their work may still run. Idempotent.
    */
   close(): Promise<void>;
 }
@@ -69,9 +75,11 @@ export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachi
 });
 
 /**
- * Opens the recipes of a partition. Call it once on every node: leases expire only while a node with a replica has them open.
+ * Opens the recipes of a partition. Call it once on every node: leases expire only while a node
+ * with a replica has them open.
  *
- * @throws INVALID_ARGUMENT the partition does not run `recipeMachine`; UNKNOWN_PARTITION, INVALID_OPTION
+ * @throws INVALID_ARGUMENT the partition does not run `recipeMachine`; UNKNOWN_PARTITION,
+ *   INVALID_OPTION
  */
 export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): Recipes {
   const { partitionId = 1, clock = systemClock, ...others } = options;
@@ -166,7 +174,8 @@ async function keepWaking(context: Context): Promise<void> {
     await sleep(clock, pollMs, closed);
     wakeAll(context);
   }
-  // The calls that waited now leave their lines, where they would block a lock until their leases expire.
+  // The calls that waited now leave their lines, where they would block a lock until their leases
+  // expire.
   await new Promise<void>((resolve) => clock.defer(resolve));
   for (let ms = 0; context.writeCount > 0 && ms < closingMsMax; ms += 10) await sleep(clock, 10);
   life?.cancel();

@@ -1,5 +1,5 @@
-// A sequence gives the numbers 1, 2, 3, … once each. Writes take effect once, so it has a gap only where a caller has
-// died or given up before its answer came.
+// A sequence gives the numbers 1, 2, 3, … once each. Writes take effect once, so it has a gap only
+// where a caller has died or given up before its answer came.
 
 import { KommanderError, type ReadOptions } from '../index.ts';
 import { ask, type Context, type RecipeWriteOptions, send } from './context.ts';
@@ -7,7 +7,10 @@ import { aName, aNumber, type Operations, operation } from './operation.ts';
 import { grow, type State, sizeOf } from './state.ts';
 
 export interface Sequence {
-  /** A number above all that were given before the call, on any node. @throws STATE_FULL, and as `replicate` */
+  /**
+   * A number above all that were given before the call, on any node.
+   * @throws STATE_FULL, and as `replicate`
+   */
   next(options?: RecipeWriteOptions): Promise<number>;
   /** Takes `count` consecutive numbers with one write, and resolves with the first. */
   reserve(count: number, options?: RecipeWriteOptions): Promise<number>;

@@ -1,5 +1,5 @@
-// The replicated state of all recipes of a partition, and its limits. Field names are part of snapshots, and the limits
-// decide commands: replicas of different versions must agree on both.
+// The replicated state of all recipes of a partition, and its limits. Field names are part of
+// snapshots, and the limits decide commands: replicas of different versions must agree on both.
 
 import { KommanderError } from '../index.ts';
 
@@ -29,7 +29,10 @@ export interface State {
   readonly maps: Map<string, Map<string, StoredChange>>;
   /** Counts the changes of all maps. */
   revision: number;
-  /** The latest changes by consecutive positions, which are their revisions since the last of `skips`. */
+  /**
+   * The latest changes by consecutive positions, which are their revisions since the last of
+   * `skips`.
+   */
   readonly history: Map<number, StoredChange>;
   historySize: number;
   /** For each of `maps`: the history has all its changes after this revision. */

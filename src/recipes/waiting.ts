@@ -1,5 +1,6 @@
-// Calls that wait for the state to change: for a lock, an item, a change of a map. They look again when this node has
-// applied an entry, and every `pollMs`, which covers snapshots and nodes without a replica.
+// Calls that wait for the state to change: for a lock, an item, a change of a map. They look again
+// when this node has applied an entry, and every `pollMs`, which covers snapshots and nodes without
+// a replica.
 
 import * as v from 'valibot';
 import { isKommanderError, KommanderError } from '../index.ts';
@@ -34,7 +35,8 @@ export const checkPatience: (options: unknown) => void = optionsCheck({
 });
 
 /**
- * Repeats `attempt` until it has a result, also after errors that are retryable. Calls with one `line` take turns.
+ * Repeats `attempt` until it has a result, also after errors that are retryable. Calls with one
+ * `line` take turns.
  *
  * @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL, INVALID_ARGUMENT
  */

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
-// The entry point of the command `kommander`. It checks the version of Node.js first, so that users of an old version see what to
-// do instead of a syntax error. A server handles signals from the start.
+// The entry point of the command `kommander`. It checks the version of Node.js first, so that users
+// of an old version see what to do instead of a syntax error. A server handles signals from the
+// start.
 
 import { takeSignals } from './serve/signals.ts';
 

@@ -14,8 +14,8 @@ const callbacksPerInstantMax = 1_000_000;
 /** A `Clock` whose time is moved by hand. */
 export interface VirtualClock extends Clock {
   /**
-   * Moves time on by `durationMs` (0 or more) and runs everything that falls due, without giving promises a chance in
-   * between.
+   * Moves time on by `durationMs` (0 or more) and runs everything that falls due, without giving
+   * promises a chance in between.
    *
    * @throws what a callback throws; time then stands where it was thrown
    */

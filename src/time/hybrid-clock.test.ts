@@ -10,7 +10,10 @@ import { timestampAfter, timestampAt, timestampCounter, timestampWallMs } from '
 
 const startMs = Date.UTC(2026, 0, 1);
 
-/** A wall clock that is set by hand. Whoever asks it for a timer has broken the rule that this clock drives none. */
+/**
+ * A wall clock that is set by hand. Whoever asks it for a timer has broken the rule that this clock
+ * drives none.
+ */
 function wallClock(wallMs: number): Clock & { wall: number } {
   const refuse = () => assert.fail('the hybrid clock only reads the wall clock');
   return {

@@ -1,6 +1,6 @@
-// The hybrid logical clock of a node (Kulkarni et al. 2014): every timestamp is greater than all that the node has
-// created or received, and close to the wall clock. It orders events and never drives a timer. In the packed integer, a
-// full counter carries over into the next millisecond.
+// The hybrid logical clock of a node (Kulkarni et al. 2014): every timestamp is greater than all
+// that the node has created or received, and close to the wall clock. It orders events and never
+// drives a timer. In the packed integer, a full counter carries over into the next millisecond.
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -13,8 +13,9 @@ export interface HybridClockOptions {
   /** How far a peer's timestamp may be ahead of our wall clock, in milliseconds; 0 or more. */
   readonly driftMsMax: number;
   /**
-   * The highest timestamp that this node may have used before (default 0); new ones are greater. A node that stores such
-   * a bound in advance must keep it well within the `driftMsMax` of its peers.
+   * The highest timestamp that this node may have used before (default 0); new ones are greater. A
+   * node that stores such a bound in advance must keep it well within the `driftMsMax` of its
+   * peers.
    */
   readonly floor?: Timestamp;
 }

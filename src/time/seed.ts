@@ -1,5 +1,5 @@
-// The only sources of true randomness: the default seed of a node, and names that must be unique. Everything else uses a
-// seeded stream that can be repeated (`base/random.ts`).
+// The only sources of true randomness: the default seed of a node, and names that must be unique.
+// Everything else uses a seeded stream that can be repeated (`base/random.ts`).
 
 import { randomBytes, randomInt } from 'node:crypto';
 

@@ -5,7 +5,9 @@
 import type { Clock } from '../ports/clock.ts';
 import { timestampEpochMs } from './timestamp.ts';
 
-/** Clocks that differ by no more than this many milliseconds agree, and a smaller jump is followed. */
+/**
+ * Clocks that differ by no more than this many milliseconds agree, and a smaller jump is followed.
+ */
 export const clockToleranceMs = 1_000;
 
 /**

@@ -1,4 +1,5 @@
-// The rules of the `Clock` port, on the machine's own clock. Nothing here says how fast a timer is, only the order.
+// The rules of the `Clock` port, on the machine's own clock. Nothing here says how fast a timer is,
+// only the order.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

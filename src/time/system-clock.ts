@@ -1,5 +1,5 @@
-// The system clock: the only code of the library that reads the real time or sets a real timer. Everything else gets a
-// `Clock`, so that tests and the simulator can replace it.
+// The system clock: the only code of the library that reads the real time or sets a real timer.
+// Everything else gets a `Clock`, so that tests and the simulator can replace it.
 
 import { assert } from '../base/assert.ts';
 import { timerMsMax } from '../base/option-table.ts';

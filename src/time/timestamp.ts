@@ -1,5 +1,6 @@
-// The format of a hybrid timestamp: milliseconds since 2020-01-01T00:00:00Z times 4096, plus a counter of 12 bits, in one
-// safe integer. 41 bits of milliseconds last until 2089-09-06. As numbers and as text, timestamps sort by time.
+// The format of a hybrid timestamp: milliseconds since 2020-01-01T00:00:00Z times 4096, plus a
+// counter of 12 bits, in one safe integer. 41 bits of milliseconds last until 2089-09-06. As
+// numbers and as text, timestamps sort by time.
 
 import { assert } from '../base/assert.ts';
 import { invalidArgument } from '../base/errors.ts';
@@ -45,7 +46,10 @@ export function timestampCounter(timestamp: Timestamp): number {
   return timestamp % timestampsPerMs;
 }
 
-/** ISO 8601 in UTC and four digits of counter, `2026-11-23T09:03:11.123Z.0042`: 29 characters that sort as time. */
+/**
+ * ISO 8601 in UTC and four digits of counter, `2026-11-23T09:03:11.123Z.0042`: 29 characters that
+ * sort as time.
+ */
 export function formatTimestamp(timestamp: Timestamp): string {
   assert(isTimestamp(timestamp), 'a timestamp is a safe integer');
   const counter = String(timestampCounter(timestamp)).padStart(4, '0');

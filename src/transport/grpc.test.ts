@@ -1,5 +1,5 @@
-// The gRPC transport's own rules, beyond the contract of all transports: options, bounds, pauses between attempts,
-// peers that stop responding, and that nothing is left when it is closed.
+// The gRPC transport's own rules, beyond the contract of all transports: options, bounds, pauses
+// between attempts, peers that stop responding, and that nothing is left when it is closed.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

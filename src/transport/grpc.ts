@@ -1,4 +1,5 @@
-// The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly, for speed.
+// The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly,
+// for speed.
 
 import { portable } from '../ports/portable.ts';
 import { connectGrpc } from './grpc/grpc-connection.ts';

@@ -1,4 +1,5 @@
-// Nodes that listen on IPv6 addresses and connect to each other, in cleartext and over TLS, with both transports.
+// Nodes that listen on IPv6 addresses and connect to each other, in cleartext and over TLS, with
+// both transports.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

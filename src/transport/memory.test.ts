@@ -1,5 +1,6 @@
-// The network in memory on a virtual clock: links that are cut or lossy, filters, and what the codec refuses.
-// The contract of all transports is run elsewhere (testing/contracts/transport/contract.test.ts).
+// The network in memory on a virtual clock: links that are cut or lossy, filters, and what the
+// codec refuses. The contract of all transports is run elsewhere
+// (testing/contracts/transport/contract.test.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

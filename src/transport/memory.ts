@@ -1,6 +1,7 @@
-// A network inside one process, for tests: transports of the same `memoryNetwork` connect by endpoint. Delivery is
-// asynchronous and in order per lane; links can be cut or made lossy in one or both directions. By default frames are
-// encoded and decoded, so that tests notice what the wire format does not carry.
+// A network inside one process, for tests: transports of the same `memoryNetwork` connect by
+// endpoint. Delivery is asynchronous and in order per lane; links can be cut or made lossy in one
+// or both directions. By default frames are encoded and decoded, so that tests notice what the wire
+// format does not carry.
 
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -31,7 +32,9 @@ import {
   reportRefusal,
 } from './protocol/handshake.ts';
 
-/** Milliseconds in which a direct request has to be answered, on the clock of the node that asks. */
+/**
+ * Milliseconds in which a direct request has to be answered, on the clock of the node that asks.
+ */
 const requestTimeoutMs = 500;
 
 export interface MemoryNetworkOptions {
@@ -46,8 +49,8 @@ export interface MemoryNetworkOptions {
 }
 
 /**
- * `up`: frames arrive. `drop`: frames are lost, and the sender does not notice. `cut`: there is no connection, and the sender
- * knows it.
+ * `up`: frames arrive. `drop`: frames are lost, and the sender does not notice. `cut`: there is no
+ * connection, and the sender knows it.
  */
 export type MemoryLinkState = 'up' | 'drop' | 'cut';
 
@@ -68,7 +71,9 @@ export interface MemoryNetwork {
   setNode(node: NodeId, state: MemoryLinkState): void;
   /** All links are up again. */
   heal(): void;
-  /** Drops frames for which `predicate` returns true when they are delivered; undefined drops none. */
+  /**
+   * Drops frames for which `predicate` returns true when they are delivered; undefined drops none.
+   */
   dropWhen(predicate: ((delivery: MemoryDelivery) => boolean) | undefined): void;
   /** Frames lost so far: on links, by the filter, or because a send queue was full. */
   readonly droppedCount: number;
@@ -136,7 +141,10 @@ interface Member {
   readonly encoder: FrameEncoder;
   readonly decoder: FrameDecoder;
   readonly requests: PendingRequests;
-  /** Other nodes wanted to connect while this node had no cluster. They connect when this node sets its first peer. */
+  /**
+   * Other nodes wanted to connect while this node had no cluster. They connect when this node sets
+   * its first peer.
+   */
   isAwaited: boolean;
   isOpen: boolean;
 }
@@ -413,8 +421,8 @@ function deliver(member: Member, delivery: Delivery, queued: Queued): void {
   const { network } = member;
   const { peer, connection, lane } = delivery;
   const from = member.context.identity.nodeId;
-  // The previous frame may have closed the connection. What a closed sender still had in flight arrives, as long as the
-  // receiver is open.
+  // The previous frame may have closed the connection. What a closed sender still had in flight
+  // arrives, as long as the receiver is open.
   const isOver = peer.connection !== connection || !connection.target.isOpen;
   if (isOver || linkState(network, from, peer.nodeId) === 'drop') {
     network.droppedCount += 1;

@@ -1,6 +1,7 @@
-// The listening side of a node: hands each request to the part that answers it. Frames of peers come over gRPC
-// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts; every
-// other path is a call of a client, which is authenticated as peers are.
+// The listening side of a node: hands each request to the part that answers it. Frames of peers
+// come over gRPC (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), direct requests of other
+// nodes go to direct/request-handler.ts; every other path is a call of a client, which is
+// authenticated as peers are.
 
 import {
   Http2ServerRequest,
@@ -107,7 +108,8 @@ export class NetworkServer {
     session.on('error', (error: Error) => {
       const code = 'code' in error ? String(error.code) : '';
       if (brokenRuleCodes.has(code)) this.#gate.countMalformed(undefined, error.message);
-      // A session that broke the rules of HTTP/2 can end this way too, because Node.js sends GOAWAY and waits for an answer.
+      // A session that broke the rules of HTTP/2 can end this way too, because Node.js sends GOAWAY
+      // and waits for an answer.
       else if (error.message === unansweredMessage) this.#node.counters.connectionsDropped += 1;
     });
     this.#node.sessions.add(session, this.#listener.connectionOf(session));
@@ -117,7 +119,8 @@ export class NetworkServer {
 /** Certificates were checked when the connection was made; a shared secret signs every call. */
 function authorizeBy({ security }: NetworkNode): (request: HttpRequest, body: Uint8Array) => void {
   return ({ method = '', url = '', headers }, body) => {
-    // Any page can make a browser send a POST, with its client certificate. Only a signature shows that the user intended the call.
+    // Any page can make a browser send a POST, with its client certificate. Only a signature shows
+    // that the user intended the call.
     if (security.requests === undefined && headers.origin !== undefined) {
       throw new KommanderError('web pages may not call this port; nothing was done', {
         code: 'PERMISSION_DENIED',

@@ -1,7 +1,8 @@
-// What the gRPC and the REST transport share: the peers with their lanes, and one port for everything that peers and clients
-// send. A node opens one connection per lane to each peer, since TCP and HTTP/2 deliver in order: heartbeats would wait behind
-// bulk data. The connection for snapshots is opened when the first one is sent. Nodes receive on the connections that their
-// peers opened.
+// What the gRPC and the REST transport share: the peers with their lanes, and one port for
+// everything that peers and clients send. A node opens one connection per lane to each peer, since
+// TCP and HTTP/2 deliver in order: heartbeats would wait behind bulk data. The connection for
+// snapshots is opened when the first one is sent. Nodes receive on the connections that their peers
+// opened.
 
 import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
@@ -36,7 +37,10 @@ import { RefusalLog } from './shared/refusal-log.ts';
 import { SessionMonitor } from './shared/session-monitor.ts';
 import type { NetworkSettings } from './shared/transport-options.ts';
 
-/** A frame is closed once it has this size: a larger one would block the receiver's event loop, and delay its heartbeats. */
+/**
+ * A frame is closed once it has this size: a larger one would block the receiver's event loop, and
+ * delay its heartbeats.
+ */
 const frameBytesTarget = 1_048_576;
 
 /** A transport with statistics. */
@@ -221,7 +225,10 @@ class OpenableTransport implements NetworkTransport {
     await Promise.allSettled([this.#opening]);
   }
 
-  /** A peer that has connected to us is up, so we connect to it without waiting for the next attempt. */
+  /**
+   * A peer that has connected to us is up, so we connect to it without waiting for the next
+   * attempt.
+   */
   #wake(nodeId: NodeId): void {
     const peer = this.#peers.get(nodeId);
     if (peer !== undefined) wake(peer);
@@ -240,7 +247,10 @@ interface Peer {
   isReachable: boolean | undefined;
   /** Why the peer was unreachable, as logged since it was last reachable. At most `reasonsMax`. */
   readonly toldReasons: Set<string>;
-  /** Why the last attempt to connect failed. How an open connection ended says little about the cause. */
+  /**
+   * Why the last attempt to connect failed. How an open connection ended says little about the
+   * cause.
+   */
   failure: string | undefined;
 }
 
@@ -314,8 +324,8 @@ function closePeer(node: NetworkNode, peer: Peer): void {
 }
 
 /**
- * A peer is reachable while its control and bulk lanes are ready: when one of them is lost, messages were lost. Snapshot
- * transfers detect lost pieces themselves.
+ * A peer is reachable while its control and bulk lanes are ready: when one of them is lost,
+ * messages were lost. Snapshot transfers detect lost pieces themselves.
  */
 function tellReachable(node: NetworkNode, peer: Peer, isLaneReady: boolean): void {
   const isReachable = peer.control.isReady && peer.bulk.isReady;
@@ -327,8 +337,9 @@ function tellReachable(node: NetworkNode, peer: Peer, isLaneReady: boolean): voi
 }
 
 /**
- * Logs each reason once, since it can change: a peer that was down comes up and then fails authentication. The snapshot lane
- * counts too: otherwise a replica would wait for a snapshot without any message in the log.
+ * Logs each reason once, since it can change: a peer that was down comes up and then fails
+ * authentication. The snapshot lane counts too: otherwise a replica would wait for a snapshot
+ * without any message in the log.
  */
 function reportUnreachable(
   { context }: NetworkNode,

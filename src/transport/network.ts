@@ -1,5 +1,6 @@
-// `kommander/transport`: what a server does with a gRPC or REST transport beside giving it to its node. It checks the security
-// before a start, replaces credentials while the node runs, and asks whether the peers reach the node.
+// `kommander/transport`: what a server does with a gRPC or REST transport beside giving it to its
+// node. It checks the security before a start, replaces credentials while the node runs, and asks
+// whether the peers reach the node.
 
 import type { Clock } from '../ports/clock.ts';
 import { silentObserver } from '../ports/observer.ts';
@@ -24,7 +25,8 @@ export async function checkSecurity(
 }
 
 /**
- * Reads the files of `security`, which has the mode of the transport. Nothing changes until the returned function is called.
+ * Reads the files of `security`, which has the mode of the transport. Nothing changes until the
+ * returned function is called.
  *
  * @returns undefined if the transport is not open yet
  * @throws INVALID_OPTION

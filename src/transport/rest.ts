@@ -1,4 +1,5 @@
-// A transport for debugging, with messages that people can read: JSON over HTTP/2 (docs/reference/rest-transport.md).
+// A transport for debugging, with messages that people can read: JSON over HTTP/2
+// (docs/reference/rest-transport.md).
 
 import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';

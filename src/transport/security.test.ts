@@ -1,5 +1,6 @@
 // Authentication of nodes: other secrets or certificates, attackers on the network, and secrets
-// that change while nodes are connected. The transport contract is tested with every kind of security elsewhere.
+// that change while nodes are connected. The transport contract is tested with every kind of
+// security elsewhere.
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';

@@ -1,5 +1,5 @@
-// Chooses the engine for a node's log. An existing directory is opened with the engine that wrote it. A new one gets
-// the segment engine, which is the fastest and works on every machine.
+// Chooses the engine for a node's log. An existing directory is opened with the engine that wrote
+// it. A new one gets the segment engine, which is the fastest and works on every machine.
 
 import { KommanderError } from '../base/errors.ts';
 import { type Observer, silentObserver } from '../ports/observer.ts';
@@ -43,12 +43,14 @@ export interface DurableWalOptions {
 }
 
 /**
- * Creates a durable log store and chooses its engine: the one that wrote the directory, or for a new directory
- * segment files. The engine is chosen by `open`.
+ * Creates a durable log store and chooses its engine: the one that wrote the directory, or for a
+ * new directory segment files. The engine is chosen by `open`.
  *
  * @throws INVALID_OPTION there is no path
- * @throws WAL_VERSION (from `open`) the directory holds other files, or a store of an unknown engine
- * @throws MISSING_DEPENDENCY (from `open`) the engine that wrote the directory does not work on this machine
+ * @throws WAL_VERSION (from `open`) the directory holds other files, or a store of an unknown
+ *   engine
+ * @throws MISSING_DEPENDENCY (from `open`) the engine that wrote the directory does not work on
+ *   this machine
  */
 export function durableWal(options: DurableWalOptions): Wal {
   const path = storePath(options);

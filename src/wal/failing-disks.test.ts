@@ -1,5 +1,5 @@
-// Disks that do less than they should: a sync that fails while the page cache keeps the data, and a power cut that
-// spoils the whole block that was being written.
+// Disks that do less than they should: a sync that fails while the page cache keeps the data, and a
+// power cut that spoils the whole block that was being written.
 
 import assert from 'node:assert/strict';
 import { cp, open, readdir } from 'node:fs/promises';
@@ -34,7 +34,10 @@ const noted = (name: string, byteLength = 100): WalBatch => ({
   sync: true,
 });
 
-/** Files behind a page cache as Linux has it: what a failed sync did not store stays readable, and is never written. */
+/**
+ * Files behind a page cache as Linux has it: what a failed sync did not store stays readable, and
+ * is never written.
+ */
 function cachedFiles(): { files: Files; disk: SimulatedFiles; isFailing: boolean } {
   const disk = newDisk();
   const [cache, stored] = [newDisk().attach(survivor), disk.attach(survivor)];

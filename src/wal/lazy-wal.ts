@@ -4,7 +4,8 @@ import { KommanderError } from '../base/errors.ts';
 import { noWalStats, type Wal } from '../ports/wal.ts';
 
 /**
- * Wraps the store that `choose` returns. `choose` is called by the first `open`, and again by the next `open` if it failed.
+ * Wraps the store that `choose` returns. `choose` is called by the first `open`, and again by the
+ * next `open` if it failed.
  *
  * @param path names the store in error messages
  */

@@ -1,5 +1,5 @@
-// The store in memory keeps the contract of the port: closing and opening the same object is its restart.
-// Rules that only a store on a disk can break (damage, locks) are not asked of it.
+// The store in memory keeps the contract of the port: closing and opening the same object is its
+// restart. Rules that only a store on a disk can break (damage, locks) are not asked of it.
 
 import { test } from 'node:test';
 import { walContract } from '../testing/contracts/wal/contract.ts';

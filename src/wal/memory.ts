@@ -1,5 +1,6 @@
-// The log store in the memory of the process, for tests, the simulator and caches. Its content survives `close` and is
-// there when the same object is opened again, as if it were on a disk. It does not survive the process.
+// The log store in the memory of the process, for tests, the simulator and caches. Its content
+// survives `close` and is there when the same object is opened again, as if it were on a disk. It
+// does not survive the process.
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -34,7 +35,10 @@ interface MemoryPartition {
   entries: Entry[];
 }
 
-/** Creates a store; `open` opens it. It is not durable. A second `open` without `close` is WAL_LOCKED. */
+/**
+ * Creates a store; `open` opens it. It is not durable. A second `open` without `close` is
+ * WAL_LOCKED.
+ */
 export function memoryWal(): Wal {
   const partitions = new Map<PartitionId, MemoryPartition>();
   const meta = new Map<string, Uint8Array>();
@@ -114,7 +118,10 @@ function applyWrite(partitions: Map<PartitionId, MemoryPartition>, write: Partit
   );
 }
 
-/** End of the longest part of `entries[from, end)` whose payloads fit into `bytesMax`. It has at least one entry. */
+/**
+ * End of the longest part of `entries[from, end)` whose payloads fit into `bytesMax`. It has at
+ * least one entry.
+ */
 function endWithin(
   entries: readonly Entry[],
   range: { readonly from: number; readonly end: number; readonly bytesMax: number },

@@ -1,4 +1,5 @@
-// A store under Node.js's permission model, which forbids the sync of a plain descriptor from version 22.23 on.
+// A store under Node.js's permission model, which forbids the sync of a plain descriptor from
+// version 22.23 on.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

@@ -1,5 +1,6 @@
-// The RocksDB store keeps the contract of the port; beyond it, what only this engine can get wrong: rows and syncs per
-// batch, failed writes, damaged or missing rows. Its directory: `rocksdb/directory.test.ts`.
+// The RocksDB store keeps the contract of the port; beyond it, what only this engine can get wrong:
+// rows and syncs per batch, failed writes, damaged or missing rows. Its directory:
+// `rocksdb/directory.test.ts`.
 
 import assert from 'node:assert/strict';
 import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
@@ -379,14 +380,19 @@ for (const { name, says, operations } of damages) {
   });
 }
 
-/** RocksDB's own log of a closed store: the file that holds what was written since it was opened. */
+/**
+ * RocksDB's own log of a closed store: the file that holds what was written since it was opened.
+ */
 async function logOf(path: string): Promise<string> {
   const names = (await readdir(path)).filter((name) => name.endsWith('.log'));
   assert.equal(names.length, 1);
   return join(path, names[0] ?? '');
 }
 
-/** Entries 1 … `synced` in synced batches of one entry, then up to `last` in batches that are not synced. */
+/**
+ * Entries 1 … `synced` in synced batches of one entry, then up to `last` in batches that are not
+ * synced.
+ */
 async function writeSingles(
   path: string,
   counts: { readonly synced: number; readonly last: number },
@@ -413,7 +419,10 @@ async function writeAndKill(
   return killed;
 }
 
-/** Flips a bit in the payload of entry `index`, which only the log holds. The `;` tells entry 20 from entry 2. */
+/**
+ * Flips a bit in the payload of entry `index`, which only the log holds. The `;` tells entry 20
+ * from entry 2.
+ */
 async function damageLog(path: string, index: number): Promise<void> {
   const log = await logOf(path);
   const bytes = await readFile(log);

@@ -1,9 +1,10 @@
-// The durable log store on RocksDB. It has one key per run and one per record of a partition (`rocksdb/keys.ts`), and
-// one atomic write per batch (`rocksdb/write.ts`), which is all that is ever synced. `open` checks the headers and the order of all runs, `read` checks checksums.
+// The durable log store on RocksDB. It has one key per run and one per record of a partition
+// (`rocksdb/keys.ts`), and one atomic write per batch (`rocksdb/write.ts`), which is all that is
+// ever synced. `open` checks the headers and the order of all runs, `read` checks checksums.
 //
-// When the disk is nearly full, batches are refused, except those that a node needs to start, vote and lead. If RocksDB
-// itself finds the disk full, it refuses all writes until it is opened again. So the store closes and reopens RocksDB as soon
-// as there is space.
+// When the disk is nearly full, batches are refused, except those that a node needs to start, vote
+// and lead. If RocksDB itself finds the disk full, it refuses all writes until it is opened again.
+// So the store closes and reopens RocksDB as soon as there is space.
 
 import { assert } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
@@ -42,9 +43,9 @@ export interface RocksDbWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
   readonly path: string;
   /**
-   * Disk space in bytes that batches and snapshots must leave free, for the tables that RocksDB writes and for opening
-   * the store again. Otherwise they fail with DISK_FULL. Default: 134,217,728, twice as much as RocksDB collects for
-   * one table.
+   * Disk space in bytes that batches and snapshots must leave free, for the tables that RocksDB
+   * writes and for opening the store again. Otherwise they fail with DISK_FULL. Default:
+   * 134,217,728, twice as much as RocksDB collects for one table.
    */
   readonly reserveBytes?: number;
   /** Default: the package `@nxtedition/rocksdb`, loaded at `open`. */
@@ -63,13 +64,14 @@ const optionTable: OptionTable<{ reserveBytes: number }> = {
 /**
  * Creates a log store on RocksDB; `open` opens it.
  *
- * A sync blocks the calling thread, because the binding offers nothing else. There is one per batch, for all
- * partitions. If there is no space for a batch, it fails with DISK_FULL and nothing is written. After any other failed
- * write the store is WAL_FAILED: create a new one on the same directory to continue.
+ * A sync blocks the calling thread, because the binding offers nothing else. There is one per
+ * batch, for all partitions. If there is no space for a batch, it fails with DISK_FULL and nothing
+ * is written. After any other failed write the store is WAL_FAILED: create a new one on the same
+ * directory to continue.
  *
  * @throws INVALID_OPTION `reserveBytes` is not a number of bytes
- * @throws MISSING_DEPENDENCY (from `open`, before anything is written) `@nxtedition/rocksdb` is not installed or does
- * not work on this machine
+ * @throws MISSING_DEPENDENCY (from `open`, before anything is written) `@nxtedition/rocksdb` is not
+ *   installed or does not work on this machine
  */
 export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const path = storePath(options);
@@ -107,7 +109,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
 
   /** Opens the store again. @throws DISK_FULL there is not enough space for that yet */
   async function resume(store: OpenStore, interruption: Interruption): Promise<void> {
-    // The logs are removed only after they are written to tables, which in the worst case are a little larger.
+    // The logs are removed only after they are written to tables, which in the worst case are a
+    // little larger.
     checkRoom(Math.ceil((await directory.logBytes()) * 1.25));
     if (!interruption.isClosed) {
       interruption.isClosed = true;
@@ -120,8 +123,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     Object.assign(store, { handle, partitions, lastBatch, syncedBatch, openedBatch: lastBatch });
     Object.assign(store, { loggedBytes: 0, keptBytes: 0 });
     interruption.isClosed = false;
-    // Every written batch must be there, even without a sync, and the refused batch must be absent. Otherwise an earlier answer
-    // of this store was wrong.
+    // Every written batch must be there, even without a sync, and the refused batch must be absent.
+    // Otherwise an earlier answer of this store was wrong.
     assert(lastBatch >= before, 'written batches survive');
     assert(lastBatch < interruption.batchNumber, 'refused batches do not survive');
     store.interruption = undefined;
@@ -172,7 +175,10 @@ async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Ent
   }
 }
 
-/** If an entry seems to be missing while a batch is written, the range is read again after the batch. */
+/**
+ * If an entry seems to be missing while a batch is written, the range is read again after the
+ * batch.
+ */
 async function readBesideWrite(store: OpenStore, range: ReadRange): Promise<Entry[]> {
   const { putting } = store;
   try {
@@ -193,7 +199,10 @@ async function readNow(
   return tail === undefined ? readEntries(handle, runs, range) : entriesIn(tail, range);
 }
 
-/** An existing store is opened wherever RocksDB runs. A new one is only created where RocksDB is safe. */
+/**
+ * An existing store is opened wherever RocksDB runs. A new one is only created where RocksDB is
+ * safe.
+ */
 async function libraryFor(path: string): Promise<RocksDbLibrary> {
   if ((await findStoreFormat(path)) === undefined) checkRocksDb('beginStore');
   return importRocksDb();

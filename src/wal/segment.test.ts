@@ -1,5 +1,5 @@
-// The segment engine: the contract of log stores, on files of the file system and with segments so small that they are
-// sealed, recycled and emptied all the time.
+// The segment engine: the contract of log stores, on files of the file system and with segments so
+// small that they are sealed, recycled and emptied all the time.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -449,7 +449,10 @@ function fullAtTimes(what: 'bytes' | 'names'): FilesOwner & { isFull: boolean } 
   return disk;
 }
 
-/** Batches of partition 2, of which little stays needed; every other one leaves as much in a partition of its own. */
+/**
+ * Batches of partition 2, of which little stays needed; every other one leaves as much in a
+ * partition of its own.
+ */
 async function fillForCleaner(wal: Wal, batchCount: number): Promise<void> {
   for (let i = 0; i < batchCount; i++) {
     const index = 1 + 20 * i;

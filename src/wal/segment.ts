@@ -1,6 +1,7 @@
-// The log store on our own segment files, in TypeScript. All partitions share one stream, each batch takes one write
-// and one sync, and an index in memory is built when the store is opened. `segment/record.ts` and `segment/summary.ts`
-// define the format, `segment/write.ts` writes the files, and `segment/open.ts` reads them.
+// The log store on our own segment files, in TypeScript. All partitions share one stream, each
+// batch takes one write and one sync, and an index in memory is built when the store is opened.
+// `segment/record.ts` and `segment/summary.ts` define the format, `segment/write.ts` writes the
+// files, and `segment/open.ts` reads them.
 
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { portable } from '../ports/portable.ts';
@@ -36,9 +37,9 @@ export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
 /**
  * Creates a log store on segment files; `open` opens it.
  *
- * Short batches are written on the calling thread, longer ones in the thread pool (`disk-pace.ts`). If there is no
- * space for a batch, it fails with DISK_FULL and nothing is changed. After any other failure the store stays
- * WAL_FAILED.
+ * Short batches are written on the calling thread, longer ones in the thread pool (`disk-pace.ts`).
+ * If there is no space for a batch, it fails with DISK_FULL and nothing is changed. After any other
+ * failure the store stays WAL_FAILED.
  *
  * @throws INVALID_OPTION
  */

@@ -1,5 +1,6 @@
-// The SQLite store keeps the contract of the port; beyond it, what only this engine can get wrong: its tables, buffers
-// between threads, the life of its thread, versions. Damage and full disks: `sqlite/damage.test.ts`, `sqlite/disk.test.ts`.
+// The SQLite store keeps the contract of the port; beyond it, what only this engine can get wrong:
+// its tables, buffers between threads, the life of its thread, versions. Damage and full disks:
+// `sqlite/damage.test.ts`, `sqlite/disk.test.ts`.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

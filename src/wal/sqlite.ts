@@ -1,6 +1,7 @@
-// The durable log store on SQLite, which is part of Node.js. It has one row per run, one transaction per batch and one
-// sync per synced batch, all in a worker thread (`sqlite/worker.ts`). This file knows which row has which run, and
-// decides which rows a batch changes (`engine/run-rows.ts`). The tables are in `sqlite/store.ts`.
+// The durable log store on SQLite, which is part of Node.js. It has one row per run, one
+// transaction per batch and one sync per synced batch, all in a worker thread (`sqlite/worker.ts`).
+// This file knows which row has which run, and decides which rows a batch changes
+// (`engine/run-rows.ts`). The tables are in `sqlite/store.ts`.
 
 import { isKommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';
@@ -54,7 +55,8 @@ export interface SqliteWalOptions {
 export const sqliteFormat: StoreFormat = { engine: 'sqlite', version: schemaVersion };
 
 /**
- * Maximum number of reads that the worker has at a time. A write may have to wait for these reads. Further reads wait here.
+ * Maximum number of reads that the worker has at a time. A write may have to wait for these reads.
+ * Further reads wait here.
  */
 const readsAtOnceMax = 4;
 /** Maximum number of rows per request. */
@@ -83,11 +85,12 @@ interface OpenStore {
 /**
  * Creates a log store on SQLite; `open` opens it.
  *
- * SQLite runs in its own thread, which ends with `close`. If there is no space for a batch, it fails with DISK_FULL and
- * nothing is written. After any other failed write the store is WAL_FAILED: create a new one on the same directory to
- * continue.
+ * SQLite runs in its own thread, which ends with `close`. If there is no space for a batch, it
+ * fails with DISK_FULL and nothing is written. After any other failed write the store is
+ * WAL_FAILED: create a new one on the same directory to continue.
  *
- * @throws MISSING_DEPENDENCY (from `open`, before anything is written) this Node.js has no SQLite, or the package is bundled
+ * @throws MISSING_DEPENDENCY (from `open`, before anything is written) this Node.js has no SQLite,
+ *   or the package is bundled
  */
 export function sqliteWal(options: SqliteWalOptions): Wal {
   const path = storePath(options);
@@ -157,7 +160,8 @@ async function openStore(
   });
   await importSqlite();
   await claimStoreDirectory(path, sqliteFormat);
-  // SQLite locks its database as well, but the tools could not share that lock without changing files.
+  // SQLite locks its database as well, but the tools could not share that lock without changing
+  // files.
   const lock = await lockStore(path);
   let isOpen = false;
   let connection: SqliteConnection | undefined;
@@ -184,7 +188,10 @@ async function openStore(
   }
 }
 
-/** Saves the index of the partitions in a batch. Returns the function that restores the index if the batch is refused. */
+/**
+ * Saves the index of the partitions in a batch. Returns the function that restores the index if the
+ * batch is refused.
+ */
 function savedIndex(store: OpenStore, batch: WalBatch): () => void {
   const { partitions, lastRowId } = store;
   const ids = new Set(batch.writes.map(({ partitionId }) => partitionId));
@@ -202,7 +209,8 @@ function savedPartition(partition: SqlitePartition, batch: WalBatch): () => void
   const { stored, runs } = partition;
   const { partitionId } = stored;
   const parts = batch.writes.filter((part) => part.partitionId === partitionId);
-  // Usually runs are only added at the end of the log. Such runs can be removed again without a copy of the index.
+  // Usually runs are only added at the end of the log. Such runs can be removed again without a
+  // copy of the index.
   const isRemoving = parts.some((part) => removesRuns(stored, part)) || parts.length > 1;
   const copy = isRemoving ? copyRunIndex(runs) : undefined;
   return () => {
@@ -255,7 +263,10 @@ function planBatch(
   return operations;
 }
 
-/** Adds the operations on the runs of a partition. @returns the encoded compaction mark, if the mark has changed */
+/**
+ * Adds the operations on the runs of a partition.
+ * @returns the encoded compaction mark, if the mark has changed
+ */
 function planLog(
   store: OpenStore,
   part: { readonly write: PartitionWrite; readonly after: StoredPartition },
@@ -286,8 +297,8 @@ function newPartition(partitionId: PartitionId): SqlitePartition {
 }
 
 /**
- * Reads after all earlier batches. If one of these batches was refused meanwhile, the index was wrong, and the entries are read
- * again.
+ * Reads after all earlier batches. If one of these batches was refused meanwhile, the index was
+ * wrong, and the entries are read again.
  */
 async function readUndisturbed(store: OpenStore, range: ReadRange): Promise<Entry[]> {
   for (;;) {
@@ -300,9 +311,9 @@ async function readUndisturbed(store: OpenStore, range: ReadRange): Promise<Entr
 }
 
 /**
- * Reads from the run that contains `fromIndex` on. Accepts only contiguous entries. The worker answers in order, so
- * that a request finds the rows that the index had when it was sent. If the log loses runs between two requests, the
- * read ends early.
+ * Reads from the run that contains `fromIndex` on. Accepts only contiguous entries. The worker
+ * answers in order, so that a request finds the rows that the index had when it was sent. If the
+ * log loses runs between two requests, the read ends early.
  */
 async function readEntries(store: OpenStore, range: ReadRange): Promise<Entry[]> {
   const { partitionId, fromIndex, endIndex, bytesMax } = range;

@@ -120,7 +120,10 @@ function streamed(t: TestContext, pieces: Iterable<Uint8Array>): AsyncGenerator<
   return receiveAll<Uint8Array>(near, (sink) => near.call(source, sink));
 }
 
-/** Keeps the thread for as long as a stream may, and notes whether it has had a turn since the last time. */
+/**
+ * Keeps the thread for as long as a stream may, and notes whether it has had a turn since the last
+ * time.
+ */
 function busyWork(): { readonly hadTurns: boolean[]; readonly run: () => void } {
   const hadTurns: boolean[] = [];
   let hadTurn = true;

@@ -1,5 +1,6 @@
-// Calls between two threads. Calls, notices and answers arrive in the order in which they were made, and those of a turn travel
-// in one parcel. The channel knows nothing of nodes: `protocol.ts` says what is called.
+// Calls between two threads. Calls, notices and answers arrive in the order in which they were
+// made, and those of a turn travel in one parcel. The channel knows nothing of nodes: `protocol.ts`
+// says what is called.
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { badArgument } from '../node/shared/bad-argument.ts';
@@ -16,7 +17,10 @@ export interface ChannelEnd {
   readonly other: Int32Array;
 }
 
-/** `lastAnswer` changes with each answer to a blocking call, and is negative when the sender has ended. */
+/**
+ * `lastAnswer` changes with each answer to a blocking call, and is negative when the sender has
+ * ended.
+ */
 const counters = { lastAnswer: 0, unreadKib: 1 } as const;
 
 interface CountedParcel extends Parcel {
@@ -53,8 +57,9 @@ export function channelEnds(): [ChannelEnd, ChannelEnd] {
 }
 
 /**
- * A message has an id, a head and a body. The id is 0 for a notice and negative for a blocking call. The head names a handler,
- * and the body has its arguments; in an answer, the head says whether the body is a result or an error.
+ * A message has an id, a head and a body. The id is 0 for a notice and negative for a blocking
+ * call. The head names a handler, and the body has its arguments; in an answer, the head says
+ * whether the body is a result or an error.
  */
 export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
   readonly #end: ChannelEnd;
@@ -90,7 +95,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
       this.#handlers.set(name, handler as Handler);
   }
 
-  /** Lets the other thread call `callback`. After `unregister`, such calls do nothing and get `undefined`. */
+  /**
+   * Lets the other thread call `callback`. After `unregister`, such calls do nothing and get
+   * `undefined`.
+   */
   register<Callback extends Handler>(callback: Callback): CallbackId<Callback> {
     this.#handlers.set(++this.#lastId, callback);
     return this.#lastId;
@@ -110,7 +118,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     this.#send(0, head, given);
   }
 
-  /** @throws what the handler throws; the reason of `close`; INVALID_ARGUMENT the arguments cannot be copied */
+  /**
+   * @throws what the handler throws; the reason of `close`; INVALID_ARGUMENT the arguments cannot
+   *   be copied
+   */
   call<Name extends keyof Remote>(
     name: Name,
     ...given: Parameters<Remote[Name]>
@@ -128,7 +139,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     });
   }
 
-  /** Blocks this thread until the answer is there. @returns undefined after `timeoutMs`, or if the other thread has ended */
+  /**
+   * Blocks this thread until the answer is there.
+   * @returns undefined after `timeoutMs`, or if the other thread has ended
+   */
   callSync<Name extends keyof Remote>(
     timeoutMs: number,
     name: Name,
@@ -154,7 +168,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     }
   }
 
-  /** Rejects the present and later calls of this thread, and wakes the other one if it waits for an answer. */
+  /**
+   * Rejects the present and later calls of this thread, and wakes the other one if it waits for an
+   * answer.
+   */
   close(reason: Error): void {
     this.#closedBy ??= reason;
     for (const { reject } of this.#callers.values()) reject(reason);

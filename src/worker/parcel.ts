@@ -1,6 +1,6 @@
-// Packs the values that one thread sends to the other in a turn: numbers and bytes into one buffer, which is transferred.
-// Structured cloning would copy the whole buffer behind every view, drop the code of an error, and see a value only when the
-// turn is over and its owner may have changed it.
+// Packs the values that one thread sends to the other in a turn: numbers and bytes into one buffer,
+// which is transferred. Structured cloning would copy the whole buffer behind every view, drop the
+// code of an error, and see a value only when the turn is over and its owner may have changed it.
 
 import { format } from 'node:util';
 import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
@@ -11,7 +11,10 @@ export interface Parcel {
   readonly numberCount: number;
   /** The texts of all values, each text once. */
   readonly texts: readonly string[];
-  /** Large arrays of bytes, and the small ones that `buffer` has no room for. They are transferred by themselves. */
+  /**
+   * Large arrays of bytes, and the small ones that `buffer` has no room for. They are transferred
+   * by themselves.
+   */
   readonly blocks: readonly ArrayBuffer[];
   readonly byteLength: number;
 }
@@ -27,7 +30,9 @@ const tags = {
   object: 6,
   map: 7,
   error: 8,
-  /** Bytes in a block that they share with others. The number of the block and their offset follow. */
+  /**
+   * Bytes in a block that they share with others. The number of the block and their offset follow.
+   */
   spilled: 9,
 } as const;
 /**
@@ -62,7 +67,10 @@ export class Packer {
     return 8 * this.#numberCount + this.#byteCount + this.#otherBytes;
   }
 
-  /** Adds the three parts of a message, or nothing. @throws RangeError a cycle; what a getter throws */
+  /**
+   * Adds the three parts of a message, or nothing.
+   * @throws RangeError a cycle; what a getter throws
+   */
   add(id: number, head: unknown, body: unknown): void {
     const numberCount = this.#numberCount;
     const byteCount = this.#byteCount;

@@ -1,5 +1,5 @@
-// What the application's thread and the node's thread ask of each other. Both run the same release, so nothing here has a
-// version. See docs/internals/state-machines.md#the-worker-thread.
+// What the application's thread and the node's thread ask of each other. Both run the same release,
+// so nothing here has a version. See docs/internals/state-machines.md#the-worker-thread.
 
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
@@ -40,7 +40,10 @@ type Plain<Value> = Value extends Uint8Array | AbortSignal
     ? never
     : { [Key in keyof Value]: Plain<Value[Key]> };
 
-/** The methods of a node that take and give plain data. Every other one needs code of its own in `application/node.ts`. */
+/**
+ * The methods of a node that take and give plain data. Every other one needs code of its own in
+ * `application/node.ts`.
+ */
 type PlainMethods<IsAsync extends boolean> = {
   [Name in keyof KommanderNode & string as KommanderNode[Name] extends (
     ...given: infer Given

@@ -23,12 +23,15 @@ export type Source<Item> = (sink: Sink<Item>) => Promise<void>;
 export const windowBytes = 262_144;
 /** The bytes that an item counts besides its data. */
 export const itemBytes = 128;
-/** Time for which a producer or a consumer keeps its thread, apart from the item that it is busy with. */
+/**
+ * Time for which a producer or a consumer keeps its thread, apart from the item that it is busy
+ * with.
+ */
 export const turnMsMax = 4;
 
 /**
- * Each item is copied before the next is requested. Bytes that are larger than a window arrive as several items. Ends the
- * iteration if the consumer has left.
+ * Each item is copied before the next is requested. Bytes that are larger than a window arrive as
+ * several items. Ends the iteration if the consumer has left.
  */
 export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Array }>(
   channel: AnyChannel,
@@ -46,14 +49,16 @@ export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Ar
         if (!(await channel.call(sink.drained))) return;
         bytes = 0;
       }
-      // The answer to a call does not prove a turn: Node.js delivers the messages of a port one after the other.
+      // The answer to a call does not prove a turn: Node.js delivers the messages of a port one
+      // after the other.
       if (systemClock.monotonicMs() - turnAtMs >= turnMsMax) turnAtMs = await nextTurn();
     }
   }
 }
 
 /**
- * The items of `source`, then its error if it has one. Leaving early waits until the producer has cleaned up.
+ * The items of `source`, then its error if it has one. Leaving early waits until the producer has
+ * cleaned up.
  *
  * @param stop ends a producer that may be waiting for its next item
  */

@@ -10,7 +10,10 @@ const pauseMs = 100;
 const keysMax = 1_024;
 const body = Buffer.alloc(524_288, 'ballast');
 
-/** It goes on writing after the first refusal, as an application would: memory that held only garbage comes back. */
+/**
+ * It goes on writing after the first refusal, as an application would: memory that held only
+ * garbage comes back.
+ */
 export class Ballast {
   readonly #url: string;
   readonly #writers: Promise<unknown>;

@@ -1,9 +1,13 @@
-// Makes one replica of a server differ, as a faulty memory module would: the log is right, and the state is not.
+// Makes one replica of a server differ, as a faulty memory module would: the log is right, and the
+// state is not.
 
 import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
 import { KeyValueMachine } from '../../src/server/store/machine.ts';
 
-/** An `apply` for all machines of this process. The first one that applies a put of `key` stores its value with a wrong bit. */
+/**
+ * An `apply` for all machines of this process. The first one that applies a put of `key` stores its
+ * value with a wrong bit.
+ */
 export function withFlippedBit(key: string): KeyValueMachine['apply'] {
   const apply = Reflect.get(KeyValueMachine.prototype, 'apply');
   let hasFlipped = false;

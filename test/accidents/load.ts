@@ -1,4 +1,5 @@
-// A light load: one writer for each node, each write to a key of its own, so that every acknowledged one can be found again.
+// A light load: one writer for each node, each write to a key of its own, so that every
+// acknowledged one can be found again.
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -34,7 +35,10 @@ export class Load {
     await this.#writers;
   }
 
-  /** Reads the writes that are acknowledged by now through each of these nodes. @returns their number */
+  /**
+   * Reads the writes that are acknowledged by now through each of these nodes.
+   * @returns their number
+   */
   async verify(urls: readonly string[] = this.#urls): Promise<number> {
     const writes = [...this.#acknowledged];
     for (let at = 0; at < writes.length; at += keysAtOnce) {

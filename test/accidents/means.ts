@@ -98,7 +98,10 @@ export async function certify(
   );
 }
 
-/** The variables with which libfaketime shifts the wall clock of a process by what `file` says, such as `+5m`. */
+/**
+ * The variables with which libfaketime shifts the wall clock of a process by what `file` says, such
+ * as `+5m`.
+ */
 export function shiftedClock(file: string): Record<string, string> {
   return {
     LD_PRELOAD: String(execFileSync('faketime', ['-m', 'now', 'printenv', 'LD_PRELOAD'])).trim(),
@@ -120,7 +123,8 @@ export function faultyMemory(key: string): Record<string, string> {
 }
 
 /**
- * Drops all packets between a node and its peers. On loopback only the group of its process tells its connections from theirs.
+ * Drops all packets between a node and its peers. On loopback only the group of its process tells
+ * its connections from theirs.
  *
  * @returns what lets them pass again
  */

@@ -1,4 +1,5 @@
-// The three places where an operator looks: `kommander explain`, /metrics and the dashboard. Each is read from outside.
+// The three places where an operator looks: `kommander explain`, /metrics and the dashboard. Each
+// is read from outside.
 
 import assert from 'node:assert/strict';
 import type { Page } from 'playwright-core';
@@ -27,7 +28,10 @@ export async function scraped(urls: readonly string[]): Promise<Blame[]> {
   }));
 }
 
-/** The node is taken from the headline that a person reads. A replica that differs stands behind a bar. */
+/**
+ * The node is taken from the headline that a person reads. A replica that differs stands behind a
+ * bar.
+ */
 export async function displayed(page: Page): Promise<Blame[]> {
   // A page without contact would pass for one without findings.
   await page.getByText('Live from node').waitFor();

@@ -1,4 +1,5 @@
-// `kommander verify` and `kommander rebuild`: what they print, their exit codes, and that nothing is overwritten unconfirmed.
+// `kommander verify` and `kommander rebuild`: what they print, their exit codes, and that nothing
+// is overwritten unconfirmed.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Completion in the real shells. Bash and zsh get keys on a terminal; fish is asked what it would offer.
+// Completion in the real shells. Bash and zsh get keys on a terminal; fish is asked what it would
+// offer.
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -1,4 +1,5 @@
-// `--output json` of every command, against a real node. A new command fails here until it is run, here or elsewhere.
+// `--output json` of every command, against a real node. A new command fails here until it is run,
+// here or elsewhere.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -12,7 +13,10 @@ import { entryFile, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { jsonLines, newFolder } from './support.ts';
 
-/** Command lines in their order, with a part of their last line of output, or the code of their error. `@` is a folder. */
+/**
+ * Command lines in their order, with a part of their last line of output, or the code of their
+ * error. `@` is a folder.
+ */
 const lines: Readonly<Record<string, object | string>> = {
   status: { node: 'a' },
   'put k ü': { term: 1 },
@@ -57,7 +61,10 @@ const lines: Readonly<Record<string, object | string>> = {
   'completion fish': { shell: 'fish' },
 };
 
-/** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
+/**
+ * Commands that need more than one node in this process, and the tests that run them with
+ * `--output json`.
+ */
 const elsewhere: Readonly<Record<string, string>> = {
   serve: 'cli/json.test.ts',
   doctor: 'server/doctor.test.ts',

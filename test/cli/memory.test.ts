@@ -1,4 +1,5 @@
-// What an operator sees of a server's memory: its options, the refusal, `status`, `partitions`, `doctor`, and a start that fails.
+// What an operator sees of a server's memory: its options, the refusal, `status`, `partitions`,
+// `doctor`, and a start that fails.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// Which node a command asks and what it sends there: flags, variables, profiles, and several addresses.
+// Which node a command asks and what it sends there: flags, variables, profiles, and several
+// addresses.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// What every command has, also a future one: a place in the help, examples that parse, JSON, and the options of a cluster.
+// What every command has, also a future one: a place in the help, examples that parse, JSON, and
+// the options of a cluster.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

@@ -1,10 +1,13 @@
-// Typed access to a directive's arguments. What a file asks for and this harness does not know is an error: silently
-// ignored arguments would let a scenario pass that was never played.
+// Typed access to a directive's arguments. What a file asks for and this harness does not know is
+// an error: silently ignored arguments would let a scenario pass that was never played.
 
 import type { ReplicaId } from '../../src/raft/types.ts';
 import type { Argument, Directive } from './data-file.ts';
 
-/** Thrown when a directive asks for something that the harness cannot do; it becomes the directive's output. */
+/**
+ * Thrown when a directive asks for something that the harness cannot do; it becomes the directive's
+ * output.
+ */
 export class DirectiveError extends Error {
   override readonly name = 'DirectiveError';
 }

@@ -1,4 +1,5 @@
-// The data files' short form of membership changes: `v1` makes 1 a voter, `l1` a learner, `r1` removes and `u1` updates.
+// The data files' short form of membership changes: `v1` makes 1 a voter, `l1` a learner, `r1`
+// removes and `u1` updates.
 
 import { ConfChangeKind, type SingleChange } from '../../src/raft/conf-change.ts';
 import { DirectiveError, parseCount } from './arguments.ts';

@@ -1,6 +1,6 @@
-// A cluster of cores on one network that is a list of messages: nothing moves until a directive says so. Each node has
-// its log store, and two work queues that stand for the storage threads of the asynchronous mode. What nodes do is in
-// turns.ts, what is asked of them in wishes.ts.
+// A cluster of cores on one network that is a list of messages: nothing moves until a directive
+// says so. Each node has its log store, and two work queues that stand for the storage threads of
+// the asynchronous mode. What nodes do is in turns.ts, what is asked of them in wishes.ts.
 
 import { assert } from '../../src/base/assert.ts';
 import { utf8Bytes } from '../../src/base/bytes.ts';
@@ -65,7 +65,9 @@ export const defaultNodeOptions: NodeOptions = {
 
 export const electionTicks = 3;
 export const heartbeatTicks = 1;
-/** The original waits for a snapshot's outcome for ever, so no scenario comes near this many ticks. */
+/**
+ * The original waits for a snapshot's outcome for ever, so no scenario comes near this many ticks.
+ */
 const snapshotTicksMax = 1_000_000;
 
 /** A message on the way to node `to`. */
@@ -94,7 +96,10 @@ export interface Node {
   readonly options: NodeOptions;
   readonly state: Raft;
   readonly log: StoredLog;
-  /** The state machine appends every payload to its state; its newest state is the snapshot that peers get. */
+  /**
+   * The state machine appends every payload to its state; its newest state is the snapshot that
+   * peers get.
+   */
   machine: Snapshot;
   readonly appendWork: AppendWork[];
   readonly applyWork: ApplyWork[];
@@ -105,7 +110,10 @@ export interface Node {
 export interface Cluster {
   readonly nodes: Node[];
   readonly output: Output;
-  /** Whether cores drop their copies of entries as soon as they may, so that they read them from the store. */
+  /**
+   * Whether cores drop their copies of entries as soon as they may, so that they read them from the
+   * store.
+   */
   readonly trimsLogs: boolean;
   network: Envelope[];
   /** What was applied at each index, by whichever node came first. */
@@ -194,7 +202,10 @@ export function nodeAt(cluster: Cluster, id: ReplicaId): Node {
   return node;
 }
 
-/** What follows every step of a core: entries that it may drop go, and the rules of Raft are checked. */
+/**
+ * What follows every step of a core: entries that it may drop go, and the rules of Raft are
+ * checked.
+ */
 export function settle(cluster: Cluster, { id, state, log }: Node): void {
   if (cluster.trimsLogs) {
     trimLog(state, Math.min(lastStoredIndex(log), raftStatus(state).lastApplied));

@@ -1,5 +1,6 @@
-// Compares what a core printed with what a data file expects. Lines of the original's text log (DEBUG, INFO, WARN,
-// ERROR) count on neither side: this project's core reports structured trace events instead.
+// Compares what a core printed with what a data file expects. Lines of the original's text log
+// (DEBUG, INFO, WARN, ERROR) count on neither side: this project's core reports structured trace
+// events instead.
 
 const logLine = /^\s*(?:DEBUG|INFO|WARN|ERROR)\b/;
 
@@ -10,8 +11,8 @@ export interface DiffLine {
 }
 
 /**
- * The lines that count. The original prints "ok" only when a directive printed nothing at all, so an output that holds
- * nothing but log lines stands for "ok" here.
+ * The lines that count. The original prints "ok" only when a directive printed nothing at all, so
+ * an output that holds nothing but log lines stands for "ok" here.
  */
 export function comparableLines(lines: readonly string[]): readonly string[] {
   const kept = lines.filter((line) => !logLine.test(line));
@@ -61,7 +62,10 @@ export function diffLines(expected: readonly string[], actual: readonly string[]
   return diff;
 }
 
-/** The changed lines with `contextLines` unchanged ones around them; `…` stands for what is left out. */
+/**
+ * The changed lines with `contextLines` unchanged ones around them; `…` stands for what is left
+ * out.
+ */
 export function formatDiff(diff: readonly DiffLine[], contextLines = 3): string {
   const isNear = (at: number): boolean =>
     diff.slice(Math.max(0, at - contextLines), at + contextLines + 1).some((d) => d.mark !== ' ');

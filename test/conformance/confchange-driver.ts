@@ -1,5 +1,5 @@
-// Replays the files about membership arithmetic: `simple`, `enter-joint` and `leave-joint` over one configuration, with
-// the progress that a leader would keep for each member.
+// Replays the files about membership arithmetic: `simple`, `enter-joint` and `leave-joint` over one
+// configuration, with the progress that a leader would keep for each member.
 
 import type { SingleChange } from '../../src/raft/conf-change.ts';
 import {
@@ -26,7 +26,8 @@ export function openConfChangeDriver(): (directive: Directive) => string {
   let progress: ReadonlyMap<ReplicaId, Progress> = new Map();
   let lastIndex = -1;
   return (directive) => {
-    // Every command stands for one more entry in the leader's log, so that its place shows in the members' progress.
+    // Every command stands for one more entry in the leader's log, so that its place shows in the
+    // members' progress.
     lastIndex += 1;
     try {
       conf = nextConfiguration(conf, directive);

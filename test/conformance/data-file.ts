@@ -1,6 +1,7 @@
-// Reads the scripted scenarios that the conformance runner replays. A scenario is a sequence of directives: a command
-// with arguments (`key`, `key=value`, `key=(a, b)`), lines of input, `----`, and the expected output up to an empty
-// line. `----` twice opens an output that may itself hold empty lines and ends with `----` twice. `#` is a comment.
+// Reads the scripted scenarios that the conformance runner replays. A scenario is a sequence of
+// directives: a command with arguments (`key`, `key=value`, `key=(a, b)`), lines of input, `----`,
+// and the expected output up to an empty line. `----` twice opens an output that may itself hold
+// empty lines and ends with `----` twice. `#` is a comment.
 
 export interface Argument {
   readonly key: string;

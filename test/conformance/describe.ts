@@ -1,5 +1,6 @@
-// The printed form of what a core hands out, in the words of the data files: messages, entries, hard state, snapshots,
-// a whole `Ready`. Storage requests of the asynchronous mode are printed as messages to two local threads.
+// The printed form of what a core hands out, in the words of the data files: messages, entries,
+// hard state, snapshots, a whole `Ready`. Storage requests of the asynchronous mode are printed as
+// messages to two local threads.
 
 import { unreachable } from '../../src/base/assert.ts';
 import {
@@ -96,7 +97,10 @@ const changeLetters: Readonly<Record<ConfChangeKind, string>> = {
   [ConfChangeKind.update]: 'u',
 };
 
-/** The change that an entry of kind `confChange` carries; the leader's own wish to leave has no payload. */
+/**
+ * The change that an entry of kind `confChange` carries; the leader's own wish to leave has no
+ * payload.
+ */
 export function confChangeOf(entry: Entry): ConfChange {
   return entry.start === entry.end ? leaveJointChange : decodeConfChange(payloadOf(entry));
 }
@@ -128,7 +132,10 @@ function describeConfState(state: ConfState): string {
   ].join(' ');
 }
 
-/** `messages` are the pictures of everything that leaves with this `Ready`, storage requests included. */
+/**
+ * `messages` are the pictures of everything that leaves with this `Ready`, storage requests
+ * included.
+ */
 export function describeReady(ready: Ready, messages: readonly Picture[]): string {
   const lines: string[] = [];
   if (ready.softState !== undefined) lines.push(describeSoftState(ready.softState));
@@ -194,7 +201,8 @@ export function pictureOf(message: PeerMessage): Picture {
     case 'timeoutNow':
       return { ...plain, name: 'MsgTimeoutNow' };
     case 'transferLeadership':
-      // The original names the transferee as the sender, also when another follower passes the wish on.
+      // The original names the transferee as the sender, also when another follower passes the wish
+      // on.
       return { ...plain, name: 'MsgTransferLeader', from: String(message.transferee) };
     case 'readIndex':
       // The original sends these two without a term.

@@ -1,5 +1,6 @@
-// Replays the files about whole cores: reads a directive's arguments and plays it on a cluster (cluster.ts, wishes.ts, turns.ts). Which
-// directive prints what follows the data files; what a core does is decided in src/raft only.
+// Replays the files about whole cores: reads a directive's arguments and plays it on a cluster
+// (cluster.ts, wishes.ts, turns.ts). Which directive prints what follows the data files; what a
+// core does is decided in src/raft only.
 
 import { type SingleChange, Transition } from '../../src/raft/conf-change.ts';
 import type { ReplicaId } from '../../src/raft/types.ts';
@@ -91,8 +92,8 @@ const plays: Readonly<Record<string, Play>> = {
 };
 
 /**
- * @param options `trimsLogs`: cores drop their copies of entries as soon as they may. What they print must not depend
- *   on it.
+ * @param options `trimsLogs`: cores drop their copies of entries as soon as they may. What they
+ *   print must not depend on it.
  */
 export function openInteractionDriver(
   options: { readonly trimsLogs: boolean } = { trimsLogs: true },

@@ -1,4 +1,5 @@
-// Collects what a directive prints. `none` as log level silences everything but errors; an inner block is indented.
+// Collects what a directive prints. `none` as log level silences everything but errors; an inner
+// block is indented.
 
 export interface Output {
   isQuiet: boolean;

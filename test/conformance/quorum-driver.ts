@@ -1,4 +1,5 @@
-// Replays the files about quorum arithmetic: `committed` and `vote` over a majority or a joint configuration.
+// Replays the files about quorum arithmetic: `committed` and `vote` over a majority or a joint
+// configuration.
 
 import { quorumIndex, type VoterSets, voteResult } from '../../src/raft/quorum.ts';
 import type { LogIndex, ReplicaId } from '../../src/raft/types.ts';
@@ -61,7 +62,10 @@ function parseVote(text: string): boolean {
   throw new DirectiveError(`"${text}" is no vote`);
 }
 
-/** Values are listed in the order in which voters first appear, without repetition; "_" stands for unknown. */
+/**
+ * Values are listed in the order in which voters first appear, without repetition; "_" stands for
+ * unknown.
+ */
 function readQuestion(directive: Directive, valuesKey: 'idx' | 'votes'): Question {
   const args = keyedArguments(directive, ['cfg', 'cfgj', valuesKey]);
   const valuesOf = (key: string): readonly string[] =>

@@ -1,5 +1,6 @@
-// Replays a folder of scenarios and counts: every directive with an expected output passes or fails. Nothing is
-// skipped: an absent or empty folder, an unreadable file and an error thrown by the core are failures.
+// Replays a folder of scenarios and counts: every directive with an expected output passes or
+// fails. Nothing is skipped: an absent or empty folder, an unreadable file and an error thrown by
+// the core are failures.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,11 +21,17 @@ export interface Tally {
 }
 
 export interface ReplayOptions {
-  /** Whether cores drop their copies of entries as soon as they may, so that they read them from the store. */
+  /**
+   * Whether cores drop their copies of entries as soon as they may, so that they read them from the
+   * store.
+   */
   readonly trimsLogs: boolean;
 }
 
-/** Replays the scenarios of each kind, which are in a folder of its name. Every file begins with fresh state. */
+/**
+ * Replays the scenarios of each kind, which are in a folder of its name. Every file begins with
+ * fresh state.
+ */
 export function replayFolder(folder: string, options: ReplayOptions = { trimsLogs: true }): Tally {
   return sum([
     replayKind(join(folder, 'quorum'), openQuorumDriver),
@@ -84,7 +91,10 @@ function replayDirective(file: string, driver: Driver, directive: Directive): Ta
   );
 }
 
-/** What the driver printed, or the error that it threw: an error of the core is a difference, not the end of the run. */
+/**
+ * What the driver printed, or the error that it threw: an error of the core is a difference, not
+ * the end of the run.
+ */
 function runDriver(driver: Driver, directive: Directive): string {
   try {
     return driver(directive);

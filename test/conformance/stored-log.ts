@@ -1,5 +1,6 @@
-// The log store of one played replica, in memory: what was written is durable at once. The core reads it through the
-// `LogStorage` port only, so that entries trimmed from the core's own memory come from here.
+// The log store of one played replica, in memory: what was written is durable at once. The core
+// reads it through the `LogStorage` port only, so that entries trimmed from the core's own memory
+// come from here.
 
 import { assert } from '../../src/base/assert.ts';
 import { entryBytes } from '../../src/raft/log.ts';
@@ -58,7 +59,9 @@ export function compactStored(log: StoredLog, index: LogIndex): void {
   log.entries = log.entries.slice(count);
 }
 
-/** Entries from `fromIndex` up to `endIndex`, exclusive: as many as fit in `bytesMax`, at least one. */
+/**
+ * Entries from `fromIndex` up to `endIndex`, exclusive: as many as fit in `bytesMax`, at least one.
+ */
 export function readEntries(
   log: StoredLog,
   range: { readonly fromIndex: LogIndex; readonly endIndex: LogIndex; readonly bytesMax: number },

@@ -1,5 +1,5 @@
-// What the nodes of a cluster do when it is their turn: take messages, carry out a `Ready`, work off what waits for the
-// storage threads. Everything is printed as the data files print it.
+// What the nodes of a cluster do when it is their turn: take messages, carry out a `Ready`, work
+// off what waits for the storage threads. Everything is printed as the data files print it.
 
 import { assert, must } from '../../src/base/assert.ts';
 import { advance, applyConfChange, hasReady, step, takeReady } from '../../src/raft/raft.ts';
@@ -44,7 +44,8 @@ export interface Recipient {
 }
 
 /**
- * Delivers or drops what is on the way to each of the recipients, in the order in which they are named.
+ * Delivers or drops what is on the way to each of the recipients, in the order in which they are
+ * named.
  *
  * @param typeName only messages of this printed type; all when absent
  * @returns how many messages there were
@@ -83,7 +84,10 @@ function deliver(cluster: Cluster, { to, message }: Envelope): void {
   settle(cluster, node);
 }
 
-/** Takes one `Ready`, prints it and carries it out; in the asynchronous mode its storage requests are queued. */
+/**
+ * Takes one `Ready`, prints it and carries it out; in the asynchronous mode its storage requests
+ * are queued.
+ */
 export function processReady(cluster: Cluster, id: ReplicaId): void {
   const node = nodeAt(cluster, id);
   const ready = takeReady(node.state);
@@ -139,8 +143,8 @@ function showWork(cluster: Cluster, picture: Picture, responses: readonly Envelo
 }
 
 /**
- * Lets the named nodes, or all, work until none has anything left: their Readys, the messages to them, their append
- * threads, their apply threads, again and again.
+ * Lets the named nodes, or all, work until none has anything left: their Readys, the messages to
+ * them, their append threads, their apply threads, again and again.
  */
 export function stabilize(cluster: Cluster, ids: readonly ReplicaId[]): void {
   const nodes = ids.length === 0 ? cluster.nodes : ids.map((id) => nodeAt(cluster, id));

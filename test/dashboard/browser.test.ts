@@ -1,4 +1,5 @@
-// The dashboard in headless Chromium. The tests share one page and one cluster, and are one story: the failures come last.
+// The dashboard in headless Chromium. The tests share one page and one cluster, and are one story:
+// the failures come last.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';

@@ -1,4 +1,5 @@
-// What the dashboard computes without a document: the points of its plots, its verdict, memory, differences, and the archive of a backup.
+// What the dashboard computes without a document: the points of its plots, its verdict, memory,
+// differences, and the archive of a backup.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// What the tests of the dashboard share: a cluster with tokens, pages that fail their test on any error, and pictures.
+// What the tests of the dashboard share: a cluster with tokens, pages that fail their test on any
+// error, and pictures.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -72,7 +73,10 @@ export class Cluster {
   }
 }
 
-/** Fails the test on an exception, or a breach of the security policy such as a request to another origin. */
+/**
+ * Fails the test on an exception, or a breach of the security policy such as a request to another
+ * origin.
+ */
 export function watchPage(t: TestContext, page: Page): void {
   const faults: string[] = [];
   page.on('pageerror', (error) => faults.push(String(error.stack)));

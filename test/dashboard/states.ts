@@ -1,5 +1,5 @@
-// Overviews of a cluster whose states are in trouble. The findings come from the node's own rules, so the page is tested with
-// their real words.
+// Overviews of a cluster whose states are in trouble. The findings come from the node's own rules,
+// so the page is tested with their real words.
 
 import type { ClusterOverview, MemoryStatus, NodeReport } from '../../src/index.ts';
 import type { Facts } from '../../src/node/services/diagnosis/facts.ts';

@@ -1,4 +1,5 @@
-// The image and deploy/compose. Docker Compose reads the file; this test does the engine's part with what it prints.
+// The image and deploy/compose. Docker Compose reads the file; this test does the engine's part
+// with what it prints.
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';

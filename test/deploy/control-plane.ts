@@ -1,4 +1,5 @@
-// A real API server of Kubernetes with its controllers, on the loopback interface of the test's own network.
+// A real API server of Kubernetes with its controllers, on the loopback interface of the test's own
+// network.
 
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// The quick checks of deploy/: `serve` takes the settings of every recipe, and the health check tells ready from unready.
-// `npm run test:deploy` runs the recipes.
+// The quick checks of deploy/: `serve` takes the settings of every recipe, and the health check
+// tells ready from unready. `npm run test:deploy` runs the recipes.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

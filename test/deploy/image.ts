@@ -1,5 +1,6 @@
-// Builds the image by following deploy/container/Dockerfile; an instruction that is not known here is an error. This machine's
-// /usr and this Node.js stand in for the base of the first stage. The last stage has no base, so it is complete.
+// Builds the image by following deploy/container/Dockerfile; an instruction that is not known here
+// is an error. This machine's /usr and this Node.js stand in for the base of the first stage. The
+// last stage has no base, so it is complete.
 
 import assert from 'node:assert/strict';
 import {

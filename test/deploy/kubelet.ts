@@ -1,6 +1,7 @@
-// Stands in for scheduler, kubelet, cluster DNS and kube-proxy: runs the pods that the controllers ask for, reports their
-// readiness, and follows the endpoints of the services, late as in a real cluster. It works until the process ends. What would
-// make a kubelet kill a container fails the test.
+// Stands in for scheduler, kubelet, cluster DNS and kube-proxy: runs the pods that the controllers
+// ask for, reports their readiness, and follows the endpoints of the services, late as in a real
+// cluster. It works until the process ends. What would make a kubelet kill a container fails the
+// test.
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,4 +1,5 @@
-// deploy/kubernetes, by the commands of its guide. Real controllers decide which pod starts or stops, and when.
+// deploy/kubernetes, by the commands of its guide. Real controllers decide which pod starts or
+// stops, and when.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

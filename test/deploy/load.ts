@@ -1,4 +1,5 @@
-// Writes while something is done to a cluster. No call may fail, and every acknowledged write must be there afterwards.
+// Writes while something is done to a cluster. No call may fail, and every acknowledged write must
+// be there afterwards.
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';

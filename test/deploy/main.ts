@@ -1,4 +1,5 @@
-// Checks one recipe, in the namespaces and the empty directory that scripts/deployments.ts has made for it.
+// Checks one recipe, in the namespaces and the empty directory that scripts/deployments.ts has made
+// for it.
 
 import { readFileSync } from 'node:fs';
 import { check as compose } from './compose.ts';

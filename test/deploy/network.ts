@@ -1,5 +1,6 @@
-// The network of a test: a bridge and a name server, inside the namespaces that scripts/deployments.ts has made. It has no route
-// to anywhere else. No address is given twice, so a container that is replaced always has a new one.
+// The network of a test: a bridge and a name server, inside the namespaces that
+// scripts/deployments.ts has made. It has no route to anywhere else. No address is given twice, so
+// a container that is replaced always has a new one.
 
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -17,7 +18,9 @@ export interface Plug {
   readonly network: string;
   /** The files of its resolver. */
   readonly mounts: readonly Mount[];
-  /** Lets this container alone keep an address, as a cache of DNS does, until the result is called. */
+  /**
+   * Lets this container alone keep an address, as a cache of DNS does, until the result is called.
+   */
   pin(name: string, address: string): () => void;
   remove(): Promise<unknown>;
 }

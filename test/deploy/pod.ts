@@ -1,4 +1,5 @@
-// What the description of a pod means for its container: variables, volumes, user, limits and probes.
+// What the description of a pod means for its container: variables, volumes, user, limits and
+// probes.
 
 import assert from 'node:assert/strict';
 import { chmodSync, chownSync, existsSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -93,7 +94,10 @@ function volumeFolder({ metadata, spec }: Pod, name: string): string {
   return directory;
 }
 
-/** Writes secrets and config maps as a kubelet does: each version into a folder, to which the link `..data` is turned. */
+/**
+ * Writes secrets and config maps as a kubelet does: each version into a folder, to which the link
+ * `..data` is turned.
+ */
 export async function updateVolumes(pod: Pod): Promise<void> {
   for (const { name, secret, configMap } of pod.spec.volumes) {
     const mode = (secret ?? configMap)?.defaultMode;

@@ -11,7 +11,10 @@ export const projectRoot: string = path.join(import.meta.dirname, '../..');
 /** For every command and every wait. */
 const waitMsMax = 600_000;
 
-/** @returns its standard output. @throws an error with `code`, `stdout` and `stderr` unless it exits with 0 */
+/**
+ * @returns its standard output.
+ * @throws an error with `code`, `stdout` and `stderr` unless it exits with 0
+ */
 export async function run(program: string, ...parameters: readonly string[]): Promise<string> {
   const running = promisify(execFile)(program, parameters, { timeout: waitMsMax });
   running.child.stdin?.end();
@@ -22,7 +25,9 @@ export function shell(script: string): Promise<string> {
   return run('sh', '-ec', script);
 }
 
-/** Starts a server that ends with the process namespace of the test. Its output goes to PROGRAM.log. */
+/**
+ * Starts a server that ends with the process namespace of the test. Its output goes to PROGRAM.log.
+ */
 export function startServer(
   program: string,
   parameters: readonly string[],

@@ -1,5 +1,5 @@
-// deploy/systemd on three machines: containers whose process 1 is a real systemd. They have this machine's /usr, read-only, but
-// of its units only the journal.
+// deploy/systemd on three machines: containers whose process 1 is a real systemd. They have this
+// machine's /usr, read-only, but of its units only the journal.
 
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,11 +1,15 @@
-// What the fuzzer knows of a decoder: valid samples of its input, how it is called, what it may throw, and how many bytes
-// it may allocate. The tables are in the files beside this one, by the folder of the sources.
+// What the fuzzer knows of a decoder: valid samples of its input, how it is called, what it may
+// throw, and how many bytes it may allocate. The tables are in the files beside this one, by the
+// folder of the sources.
 
 import { crc32 } from 'node:zlib';
 import { writeUint32 } from '../../src/base/bytes.ts';
 import type { ErrorCode } from '../../src/base/errors.ts';
 
-/** How inputs are made of samples: byte by byte, field by field, value by value, or character by character. */
+/**
+ * How inputs are made of samples: byte by byte, field by field, value by value, or character by
+ * character.
+ */
 export type InputForm = 'bytes' | 'protobuf' | 'json' | 'text';
 
 export type AllowedError = ErrorCode | 'MalformedBytesError';
@@ -21,7 +25,10 @@ interface DecoderFacts {
   readonly throws: readonly AllowedError[];
   /** Bytes that it may allocate for each byte of input, beside `fixedBytesMax`. */
   readonly bytesPerByte: number;
-  /** Puts checksums and the like right, so that inputs reach what is behind them; the bytes are the caller's. */
+  /**
+   * Puts checksums and the like right, so that inputs reach what is behind them; the bytes are the
+   * caller's.
+   */
   readonly reseal?: (bytes: Uint8Array) => Uint8Array;
   /** Share of the inputs: 1 unless a call is slow. */
   readonly weight?: number;
@@ -41,7 +48,10 @@ export interface Decoder extends DecoderFacts {
   readonly checkRound: (value: unknown, bytes: Uint8Array) => Promise<void>;
 }
 
-/** Bytes that any call may allocate: errors with their stacks, buffers of fixed size, and what the engine compiles. */
+/**
+ * Bytes that any call may allocate: errors with their stacks, buffers of fixed size, and what the
+ * engine compiles.
+ */
 export const fixedBytesMax = 2_097_152;
 
 /** A decoder has done something else than what its entry of the table says. */

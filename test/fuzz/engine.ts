@@ -1,5 +1,5 @@
-// The fuzzer: gives a decoder its inputs and says what came of each. Input `number` of a decoder depends on the seed and on
-// nothing else, so that one can be repeated alone.
+// The fuzzer: gives a decoder its inputs and says what came of each. Input `number` of a decoder
+// depends on the seed and on nothing else, so that one can be repeated alone.
 
 import { getHeapStatistics } from 'node:v8';
 import { MalformedBytesError } from '../../src/base/bytes.ts';

@@ -1,5 +1,5 @@
-// Decoders of what the core, the cluster's tables and the node write: entries' payloads, members, snapshots' descriptors,
-// backups, evidence.
+// Decoders of what the core, the cluster's tables and the node write: entries' payloads, members,
+// snapshots' descriptors, backups, evidence.
 
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';

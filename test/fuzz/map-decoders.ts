@@ -1,4 +1,5 @@
-// The decoders that are described by codecs: the partition map, its entries in logs, and the calls between nodes.
+// The decoders that are described by codecs: the partition map, its entries in logs, and the calls
+// between nodes.
 
 import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';

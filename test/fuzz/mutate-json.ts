@@ -1,5 +1,6 @@
-// Mutations of JSON by its structure: one value at any depth is replaced by something that JSON can say and nobody expects,
-// removed, repeated, or named otherwise. An input of several lines may have JSON in each of them.
+// Mutations of JSON by its structure: one value at any depth is replaced by something that JSON can
+// say and nobody expects, removed, repeated, or named otherwise. An input of several lines may have
+// JSON in each of them.
 
 import type { Random } from '../../src/base/random.ts';
 import { pick } from './mutate.ts';

@@ -1,5 +1,6 @@
-// Mutations of Protocol Buffers messages by their structure: fields are dropped, repeated, moved, renamed and changed at any
-// depth, and the lengths around them fit again, so that the decoder is reached behind its first check.
+// Mutations of Protocol Buffers messages by their structure: fields are dropped, repeated, moved,
+// renamed and changed at any depth, and the lengths around them fit again, so that the decoder is
+// reached behind its first check.
 
 import type { Random } from '../../src/base/random.ts';
 import { extremeNumbers, inputBytesMax, pick, varintOf } from './mutate.ts';

@@ -1,5 +1,6 @@
-// Makes inputs of valid samples: by flipping, cutting, repeating, moving and joining bytes, by extreme lengths and numbers,
-// and by the structure of the input where its form has one. Everything is drawn from one seeded source.
+// Makes inputs of valid samples: by flipping, cutting, repeating, moving and joining bytes, by
+// extreme lengths and numbers, and by the structure of the input where its form has one. Everything
+// is drawn from one seeded source.
 
 import type { Random } from '../../src/base/random.ts';
 import type { Decoder, InputForm } from './decoder.ts';

@@ -1,4 +1,5 @@
-// What encoders write, decoders read: any value goes around unchanged. (Frames: `src/transport/frames/frame-codec.test.ts`.)
+// What encoders write, decoders read: any value goes around unchanged. (Frames:
+// `src/transport/frames/frame-codec.test.ts`.)
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// Decoders of what clients, operators and configuration files say: endpoints, timestamps, requests, commands, options; and
-// the state of the key-value machine.
+// Decoders of what clients, operators and configuration files say: endpoints, timestamps, requests,
+// commands, options; and the state of the key-value machine.
 
 import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';

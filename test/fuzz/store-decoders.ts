@@ -1,5 +1,5 @@
-// Decoders of what the durable log stores keep: runs, records, segments, keys, snapshots' files, and whole stores that were
-// changed behind the store's back.
+// Decoders of what the durable log stores keep: runs, records, segments, keys, snapshots' files,
+// and whole stores that were changed behind the store's back.
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -139,7 +139,9 @@ const { body: footer, trailer } = encodeFooter(scanned.summary, {
 });
 const sealedSegment = joined(segment, footer, trailer);
 
-/** Checksums of the records one behind the other, as far as their lengths lead, and of the footer. */
+/**
+ * Checksums of the records one behind the other, as far as their lengths lead, and of the footer.
+ */
 function sealSegment(bytes: Uint8Array): Uint8Array {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let previousCrc = 0;
@@ -195,7 +197,10 @@ function keyOf(key: ParsedKey): Uint8Array {
   }
 }
 
-/** Rows of a RocksDB store one behind the other: length of the key u8, key, length of the value u16, value. */
+/**
+ * Rows of a RocksDB store one behind the other: length of the key u8, key, length of the value u16,
+ * value.
+ */
 function rowBytes(rows: readonly RocksDbRow[]): Uint8Array {
   return joined(
     ...rows.flatMap(({ key, value }) => [

@@ -1,5 +1,5 @@
-// Hazards 5 and 10: an election depends neither on luck with the seeds that an operator chose nor on anybody's wall
-// clock.
+// Hazards 5 and 10: an election depends neither on luck with the seeds that an operator chose nor
+// on anybody's wall clock.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -25,7 +25,10 @@ test('nodes that were given one seed by mistake still campaign at different time
   assert.equal(new Set(sequences).size, sequences.length, 'no two campaign in step');
 });
 
-/** When what happened in a failover of nodes whose wall clocks show these milliseconds beyond the true time. */
+/**
+ * When what happened in a failover of nodes whose wall clocks show these milliseconds beyond the
+ * true time.
+ */
 async function failover(
   wallErrorMs: (nodeId: string, trueMs: number) => number,
 ): Promise<string[]> {

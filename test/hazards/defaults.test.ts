@@ -1,6 +1,6 @@
-// Hazards 57 and 59: what keeps data safe is no option, and what is an option has an effect. The first part uses nodes
-// with nothing set that they do not need; the second reads the sources, because an option that is checked and then
-// forgotten is seen nowhere else.
+// Hazards 57 and 59: what keeps data safe is no option, and what is an option has an effect. The
+// first part uses nodes with nothing set that they do not need; the second reads the sources,
+// because an option that is checked and then forgotten is seen nowhere else.
 
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
-// Hazards 11, 23, 42 and 43 on whole nodes: nobody but the core touches its state, any one frame may be lost, a log that
-// is compacted to nothing is not a new log, and what a caller does with its buffer afterwards is the caller's business.
+// Hazards 11, 23, 42 and 43 on whole nodes: nobody but the core touches its state, any one frame
+// may be lost, a log that is compacted to nothing is not a new log, and what a caller does with its
+// buffer afterwards is the caller's business.
 
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
@@ -104,8 +105,8 @@ test('the buffer of a write may be used again when its promise has settled', asy
 });
 
 /**
- * A follower that needs a snapshot, writes on a leader and on a follower, a read, and a transfer of leadership; the frame
- * with number `lostAt` is lost. Returns how many frames there were.
+ * A follower that needs a snapshot, writes on a leader and on a follower, a read, and a transfer of
+ * leadership; the frame with number `lostAt` is lost. Returns how many frames there were.
  */
 async function eventful(lostAt: number): Promise<number> {
   const settings = { trailingEntries: 0, proposalTimeoutMs: 10 * electionMs };

@@ -1,5 +1,5 @@
-// Hazards 15, 27 and 56: what an application does with its node (polling it, filling its queues, never coming back from a
-// callback) must not cost the partition its leader.
+// Hazards 15, 27 and 56: what an application does with its node (polling it, filling its queues,
+// never coming back from a callback) must not cost the partition its leader.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

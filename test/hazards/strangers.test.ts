@@ -1,5 +1,5 @@
-// Hazards 12, 47 and 55, seen from outside: what discovery reports and what a peer sends beyond the agreed makes neither
-// voters nor memory grow.
+// Hazards 12, 47 and 55, seen from outside: what discovery reports and what a peer sends beyond the
+// agreed makes neither voters nor memory grow.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Hazard 4, the candidate's side: a vote that was rightly given counts, however long the log of the voter is.
+// Hazard 4, the candidate's side: a vote that was rightly given counts, however long the log of the
+// voter is.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

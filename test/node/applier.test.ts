@@ -1,4 +1,5 @@
-// What a state machine is given: in order, once, never two things at a time; and what becomes of one that fails.
+// What a state machine is given: in order, once, never two things at a time; and what becomes of
+// one that fails.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// Checkpoints that nobody asks for: when they are due, who makes them, how many at a time, and what becomes of one that
-// fails. All under virtual time.
+// Checkpoints that nobody asks for: when they are due, who makes them, how many at a time, and what
+// becomes of one that fails. All under virtual time.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

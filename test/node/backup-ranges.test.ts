@@ -1,4 +1,5 @@
-// Backups of clusters whose partitions are split, merged and spread over the nodes, and the clusters made from them.
+// Backups of clusters whose partitions are split, merged and spread over the nodes, and the
+// clusters made from them.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';

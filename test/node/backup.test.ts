@@ -1,4 +1,5 @@
-// Backups of nodes that run: what is in one, what it keeps meanwhile, what ends it, and what is taken for a whole one.
+// Backups of nodes that run: what is in one, what it keeps meanwhile, what ends it, and what is
+// taken for a whole one.
 
 import assert from 'node:assert/strict';
 import { readdir, rename, writeFile } from 'node:fs/promises';

@@ -1,4 +1,5 @@
-// The balancer in clusters of real nodes: when it works, what it moves, and what it does about nodes in trouble.
+// The balancer in clusters of real nodes: when it works, what it moves, and what it does about
+// nodes in trouble.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

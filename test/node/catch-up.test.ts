@@ -1,4 +1,5 @@
-// A follower that works off the log under steady writes: the leader keeps what it lacks, within a bound.
+// A follower that works off the log under steady writes: the leader keeps what it lacks, within a
+// bound.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,7 +9,10 @@ import { electionMs, type NodeCluster, nodeCluster } from '../support/node-clust
 const checkpointBytes = 16_384;
 const entry = new Uint8Array(1_000);
 
-/** Node c has missed a checkpoint. Its disk takes `latencyMs` for four entries, and one is written every 10 ms. */
+/**
+ * Node c has missed a checkpoint. Its disk takes `latencyMs` for four entries, and one is written
+ * every 10 ms.
+ */
 async function withLateFollower(latencyMs: number) {
   const restores: string[] = [];
   const cluster = nodeCluster({

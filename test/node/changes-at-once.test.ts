@@ -1,4 +1,5 @@
-// Two changes at once, in both orders. Neither may cost a healthy partition a voter, or wait for the other for ever.
+// Two changes at once, in both orders. Neither may cost a healthy partition a voter, or wait for
+// the other for ever.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,7 +14,10 @@ import { onlyInSoak } from '../support/test-size.ts';
 
 interface Scene extends CounterCluster {
   readonly a: KommanderNode;
-  /** Replicas, such as `d1`, that get no messages from a, which leads. They stand for ones that take long to catch up. */
+  /**
+   * Replicas, such as `d1`, that get no messages from a, which leads. They stand for ones that take
+   * long to catch up.
+   */
   readonly starved: Set<string>;
   /** The fewest voters that each partition has had on a. */
   readonly fewest: Map<number, number>;
@@ -230,7 +234,9 @@ function isImpossible(names: readonly string[]): boolean {
   return has(/removal/) && has(/readmission in the source/);
 }
 
-/** The first change is held up, because no new replica catches up, until the second one has begun. */
+/**
+ * The first change is held up, because no new replica catches up, until the second one has begun.
+ */
 async function meet(first: string, second: string, pauseMs: number): Promise<void> {
   await using scene = await sceneOf(['abd', 'abc'], 3);
   for (const replica of ['c1', 'e1', 'f1', 'd2', 'e2', 'f2']) scene.starved.add(replica);

@@ -1,4 +1,5 @@
-// Changes of the members that meet a node with an emptied disk: it is connected, but its former replica never answers.
+// Changes of the members that meet a node with an emptied disk: it is connected, but its former
+// replica never answers.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

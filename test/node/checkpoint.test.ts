@@ -1,5 +1,5 @@
-// Checkpoints, compaction and snapshots: where a restart begins, what is kept, and how a replica that is far behind
-// catches up.
+// Checkpoints, compaction and snapshots: where a restart begins, what is kept, and how a replica
+// that is far behind catches up.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -356,7 +356,8 @@ test('writes that waited on a replica which then gets a snapshot are answered', 
 });
 
 test('a snapshot that a state machine takes its time for does not overwrite a newer one that arrives meanwhile', async () => {
-  // Node c takes very long for its own checkpoint, and meanwhile falls so far behind that it is sent a newer one.
+  // Node c takes very long for its own checkpoint, and meanwhile falls so far behind that it is
+  // sent a newer one.
   let isSlow = false;
   let finish = (): void => {};
   await using cluster = nodeCluster({

@@ -1,4 +1,5 @@
-// Replicas are compared at checkpoints, after writes and on demand; a difference is reported, and one call repairs it.
+// Replicas are compared at checkpoints, after writes and on demand; a difference is reported, and
+// one call repairs it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Splits and merges of state machines with `copyRange`: writes continue before any snapshot is stored, and survive a crash.
+// Splits and merges of state machines with `copyRange`: writes continue before any snapshot is
+// stored, and survive a crash.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -21,7 +22,10 @@ async function copyingCluster(
   return cluster;
 }
 
-/** Begins a change that cannot end, because no disk takes snapshots, and waits until the keys have their new owner. */
+/**
+ * Begins a change that cannot end, because no disk takes snapshots, and waits until the keys have
+ * their new owner.
+ */
 async function beginWithoutSnapshots(
   cluster: CounterCluster,
   change: () => Promise<unknown>,

@@ -1,4 +1,5 @@
-// A node with hundreds of partitions: elections are paced, the log stays short, and idle cores give memory back.
+// A node with hundreds of partitions: elections are paced, the log stays short, and idle cores give
+// memory back.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

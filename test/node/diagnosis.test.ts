@@ -1,5 +1,5 @@
-// What real nodes find when something happens to their cluster, from a healthy node and from the affected one. Failures of
-// real connections are in test/server/explain.test.ts.
+// What real nodes find when something happens to their cluster, from a healthy node and from the
+// affected one. Failures of real connections are in test/server/explain.test.ts.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// Nodes that find each other little by little: the first members are named by id, discovery says where they are, and
-// nothing that it says makes or unmakes a member (hazard 12).
+// Nodes that find each other little by little: the first members are named by id, discovery says
+// where they are, and nothing that it says makes or unmakes a member (hazard 12).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

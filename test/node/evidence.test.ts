@@ -1,4 +1,5 @@
-// Stores and logs that are not what they should be: the node says so by name, and does not go on as if nothing was.
+// Stores and logs that are not what they should be: the node says so by name, and does not go on as
+// if nothing was.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

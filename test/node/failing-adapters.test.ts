@@ -1,5 +1,6 @@
-// Adapters of others that throw, at once or by a promise, at any of their methods: the process goes on, every caller is
-// answered, and what becomes of the node is what the documentation says (docs/build/bytes-and-adapters.md#adapters).
+// Adapters of others that throw, at once or by a promise, at any of their methods: the process goes
+// on, every caller is answered, and what becomes of the node is what the documentation says
+// (docs/build/bytes-and-adapters.md#adapters).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -41,7 +42,10 @@ type Broken = Partial<Pick<NodeOptions, 'wal' | 'discovery' | 'transport' | 'clo
   readonly machine?: ReturnType<typeof journal>;
 };
 
-/** Opens a single node, breaks it, and says what callers hear then; an answer that does not come fails the test. */
+/**
+ * Opens a single node, breaks it, and says what callers hear then; an answer that does not come
+ * fails the test.
+ */
 async function outcomesOf(
   make: (isBroken: () => boolean) => Broken,
 ): Promise<{ readonly codes: readonly string[]; readonly events: readonly ObservedEvent[] }> {

@@ -1,4 +1,5 @@
-// Nodes that form a cluster without a list of members (`bootstrapExpect`): one cluster, whatever happens meanwhile.
+// Nodes that form a cluster without a list of members (`bootstrapExpect`): one cluster, whatever
+// happens meanwhile.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

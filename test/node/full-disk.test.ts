@@ -1,5 +1,6 @@
-// A disk that is full for a while: what was accepted stays first in line and is written when there is room, what would
-// have to wait for the disk is refused at once, reads and heartbeats go on, and whoever has room leads.
+// A disk that is full for a while: what was accepted stays first in line and is written when there
+// is room, what would have to wait for the disk is refused at once, reads and heartbeats go on, and
+// whoever has room leads.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -237,7 +238,8 @@ test('a disk that does not answer for hours lets no queue grow without bound', a
   const { disk } = cluster.seat('c');
   disk.hold();
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('first')));
-  // Every heartbeat answer lets the leader try an append, which the follower could only answer once its disk has.
+  // Every heartbeat answer lets the leader try an append, which the follower could only answer once
+  // its disk has.
   await cluster.run(60 * electionMs);
   const before = disk.batches.length;
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('second')));

@@ -1,4 +1,5 @@
-// The birth of a cluster: only all of its first members together, each with its own disk, and only once.
+// The birth of a cluster: only all of its first members together, each with its own disk, and only
+// once.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -203,7 +204,8 @@ test('a node whose disk was emptied counts neither as a voter nor as a copy', as
   await cluster.crash('b');
   await cluster.crash('c');
   await cluster.seat('c').disk.wipe();
-  // What the others would tell the emptied node is lost: it believes in a new cluster as long as it can.
+  // What the others would tell the emptied node is lost: it believes in a new cluster as long as it
+  // can.
   cluster.network.setLink('a', 'c', 'drop');
   await cluster.open('c');
   const write = cluster.node('a').replicate(1, 'put', text('y'));
@@ -238,7 +240,8 @@ test('a node that was refused does not form a cluster with those who do not know
   await cluster.run(electionMs);
   await cluster.crash('b');
   await cluster.seat('b').disk.wipe();
-  // The emptied node hears a, which goes on knowing the directory of before and completes the genesis with it.
+  // The emptied node hears a, which goes on knowing the directory of before and completes the
+  // genesis with it.
   network.setLink('b', 'a', 'drop');
   network.setLink('a', 'c', 'drop');
   network.setLink('c', 'b', 'drop');
@@ -377,7 +380,8 @@ test('a node that is no member is not listened to, whatever it says', async () =
   const { term } = cluster.node('a').status().partitions[1] ?? { term: 0 };
   const recordHash = clusterId.padEnd(64, '0');
   const items = [
-    // A vote request of a far higher term, in the name of a member; a claim that our disk is not the right one.
+    // A vote request of a far higher term, in the name of a member; a claim that our disk is not
+    // the right one.
     {
       kind: 'raft' as const,
       partitionId: 1,

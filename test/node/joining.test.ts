@@ -1,4 +1,5 @@
-// Nodes that join a running cluster: how they get their replicas, what survives a crash, and who is refused.
+// Nodes that join a running cluster: how they get their replicas, what survives a crash, and who is
+// refused.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

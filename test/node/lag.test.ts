@@ -1,4 +1,5 @@
-// A node that hears its leader but cannot store or apply: it never looks current, and takes nothing that it cannot hand over.
+// A node that hears its leader but cannot store or apply: it never looks current, and takes nothing
+// that it cannot hand over.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -28,7 +29,9 @@ import { onlyInSoak, sized } from '../support/test-size.ts';
 import { changesIn, watchCluster } from '../support/watch-cluster.ts';
 
 interface Ward extends NodeCluster {
-  /** What `apply` and `restore` of a node wait for, by node, or by node and partition as in `a1`. */
+  /**
+   * What `apply` and `restore` of a node wait for, by node, or by node and partition as in `a1`.
+   */
   readonly delays: Map<string, () => Promise<void>>;
   /** @returns what ends it */
   hang(place: string): () => void;

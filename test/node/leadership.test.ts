@@ -1,4 +1,5 @@
-// Who leads, as callers see it: waiting for a leader, handing leadership over, losing it; and a clock that stands still.
+// Who leads, as callers see it: waiting for a leader, handing leadership over, losing it; and a
+// clock that stands still.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -87,7 +88,8 @@ test('a transfer is not refused just after a quorum check', async () => {
   for (let ticks = 0; ticks < 12; ticks++) {
     await cluster.makeLeader('a');
     await cluster.run(ticks * testSettings.tickMs);
-    // Answers take a while, so that there is a moment after each check in which nobody has answered yet.
+    // Answers take a while, so that there is a moment after each check in which nobody has answered
+    // yet.
     for (const nodeId of ['b', 'c']) cluster.seat(nodeId).clock?.pause();
     await cluster.run(testSettings.tickMs);
     const transfer = cluster.node('a').transferLeadership(1, 'b');
@@ -253,7 +255,8 @@ test('a follower that is late reads its heartbeats before it counts the tick tha
     for (const partitionId of [0, 1]) await cluster.makeLeader('a', partitionId);
     await cluster.run(seed);
     const { observed, clock } = cluster.seat('b');
-    // A heartbeat is lost, the next ones wait for a process that stands still: one tick more, and it would campaign.
+    // A heartbeat is lost, the next ones wait for a process that stands still: one tick more, and
+    // it would campaign.
     cluster.network.setLink('a', 'b', 'drop');
     await cluster.run(testSettings.tickMs);
     observed.length = 0;

@@ -1,4 +1,5 @@
-// Nodes that leave a cluster for good: they stop and keep their data, and those that stay do not need them any more.
+// Nodes that leave a cluster for good: they stop and keep their data, and those that stay do not
+// need them any more.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// What a caller may ask for, and what is refused: every argument, every bound of the queue, every way to stop waiting.
+// What a caller may ask for, and what is refused: every argument, every bound of the queue, every
+// way to stop waiting.
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';

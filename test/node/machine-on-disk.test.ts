@@ -1,5 +1,5 @@
-// State machines that keep their state on a disk themselves (`appliedIndex`): what they are given after a restart, when
-// they are asked for a snapshot, and what becomes of the log below.
+// State machines that keep their state on a disk themselves (`appliedIndex`): what they are given
+// after a restart, when they are asked for a snapshot, and what becomes of the log below.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -315,7 +315,8 @@ test('a snapshot of a machine that has more than its log knows to be committed g
   await write(cluster, 'a', 10);
   await cluster.crash('a');
   await cluster.crash('b');
-  // Without c, which needs a snapshot first, a commits nothing: it learns of no entry that its machine has already.
+  // Without c, which needs a snapshot first, a commits nothing: it learns of no entry that its
+  // machine has already.
   await cluster.open('a');
   const { lastApplied = 0 } = cluster.node('a').status().partitions[1] ?? {};
   assert.ok(lastApplied < disk('a').synced.index, 'the commit index was not stored');

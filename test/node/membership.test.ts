@@ -1,5 +1,6 @@
-// Who holds replicas, as callers change it: learners, promotion, removal, replacement by joint consensus, and what the
-// caller of a change is told. The rules of the core are proved in `test/paper/membership.test.ts`.
+// Who holds replicas, as callers change it: learners, promotion, removal, replacement by joint
+// consensus, and what the caller of a change is told. The rules of the core are proved in
+// `test/paper/membership.test.ts`.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// A node refuses writes that may add data before any replica's node runs out of memory, and says so in good time.
+// A node refuses writes that may add data before any replica's node runs out of memory, and says so
+// in good time.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Mistakes of the application are told: a bug in `apply`, and an option of a write that does not exist.
+// Mistakes of the application are told: a bug in `apply`, and an option of a write that does not
+// exist.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,6 @@
-// A node that starts from an older copy of its directory has forgotten votes and acknowledged entries. Its peers know, and it
-// takes no part until it is readmitted like one with an emptied disk.
+// A node that starts from an older copy of its directory has forgotten votes and acknowledged
+// entries. Its peers know, and it takes no part until it is readmitted like one with an emptied
+// disk.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

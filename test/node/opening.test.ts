@@ -1,4 +1,5 @@
-// Opening a node: an open that fails leaves nothing behind, and what discovery says later cannot stop a node.
+// Opening a node: an open that fails leaves nothing behind, and what discovery says later cannot
+// stop a node.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// Positions that a user has kept, in a cluster that was restored or recovered: those of lost entries are refused, however far
-// the new cluster has come, and all others are served.
+// Positions that a user has kept, in a cluster that was restored or recovered: those of lost
+// entries are refused, however far the new cluster has come, and all others are served.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -16,7 +16,10 @@ import {
 } from '../support/node-cluster.ts';
 import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
 
-/** Notes what the cluster has now. The result makes a new cluster of that, whatever was written since. */
+/**
+ * Notes what the cluster has now. The result makes a new cluster of that, whatever was written
+ * since.
+ */
 type Save = (
   t: TestContext,
   cluster: NodeCluster,

@@ -1,5 +1,5 @@
-// Messages that arrive when the world has moved on, callers that come between two moments, machines that are slow: what
-// was overtaken does no harm, and every answer is the true one.
+// Messages that arrive when the world has moved on, callers that come between two moments, machines
+// that are slow: what was overtaken does no harm, and every answer is the true one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

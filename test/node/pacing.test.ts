@@ -115,7 +115,10 @@ test('forwarded writes do not wait for a held notice', async () => {
   assert.equal(cluster.journal('b').entries.length, 20);
 });
 
-/** The heartbeats of partition 1 in one election timeout, while 65 partitions get a write every `gapTicks`. */
+/**
+ * The heartbeats of partition 1 in one election timeout, while 65 partitions get a write every
+ * `gapTicks`.
+ */
 async function heartbeatsAmongMany(
   gapTicks: number,
   { followerSyncMs = 1, heartbeatTicks = 1 } = {},
@@ -152,7 +155,8 @@ test('with fewer than five heartbeats per election timeout, none is left out', a
 test('a leader that leaves out heartbeats does not take a healthy voter for unreachable', async () => {
   await using cluster = await ledCluster(100, 1);
   const outcomes: Promise<string>[] = [];
-  // Each partition is written every seventh tick. After two rounds, one is transferred in each tick.
+  // Each partition is written every seventh tick. After two rounds, one is transferred in each
+  // tick.
   for (let tick = 0; tick < 54; tick++) {
     const next = tick - 13;
     if (tick % 7 === 0)

@@ -1,5 +1,6 @@
-// How long splits, merges and moved leaders interrupt writes, counted in steps: a message and a sync take one each. A tick takes
-// fifty, so a change that waits for one fails. An undisturbed write takes up to six.
+// How long splits, merges and moved leaders interrupt writes, counted in steps: a message and a
+// sync take one each. A tick takes fifty, so a change that waits for one fails. An undisturbed
+// write takes up to six.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -34,7 +35,10 @@ async function steppingCluster(partitions: number): Promise<CounterCluster> {
   return cluster;
 }
 
-/** Writes both keys through every node, until each write that `isDone` has met is answered. @returns the steps of the longest */
+/**
+ * Writes both keys through every node, until each write that `isDone` has met is answered.
+ * @returns the steps of the longest
+ */
 async function longestWrite(cluster: CounterCluster, isDone: () => boolean): Promise<number> {
   let longestMs = 0;
   const write = async (nodeId: string, key: string): Promise<void> => {

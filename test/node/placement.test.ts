@@ -8,7 +8,10 @@ import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { electionMs } from '../support/node-cluster.ts';
 
-/** Paused, with factor 3 and two partitions on a, b and c. d is in the zone of b, and e in that of c. */
+/**
+ * Paused, with factor 3 and two partitions on a, b and c. d is in the zone of b, and e in that of
+ * c.
+ */
 async function zonedCluster(): Promise<CounterCluster> {
   const cluster = await counterCluster({
     nodes: 6,

@@ -1,5 +1,5 @@
-// Writes that lost their leader: what became of them is decided by what is applied at their places, in whatever order
-// the places were given.
+// Writes that lost their leader: what became of them is decided by what is applied at their places,
+// in whatever order the places were given.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -84,7 +84,8 @@ test('an old write does not disturb a newer one that is applied in pieces around
   cluster.network.heal();
   await cluster.leader();
   await cluster.makeLeader('a');
-  // Entries of about 800 bytes: an append holds one, so that the batch commits and is applied entry by entry.
+  // Entries of about 800 bytes: an append holds one, so that the batch commits and is applied entry
+  // by entry.
   const batch = Array.from({ length: 20 }, (_, i) => ({
     type: 'put',
     data: text(`new ${i} `.padEnd(800, '.')),
@@ -106,7 +107,8 @@ test('a batch of which another leader got only the first entries is not reported
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('begin')));
   await cluster.converge();
   const { answers, add } = collector();
-  // Entries of about 800 bytes: an append holds one. The first one gets through to b, and nothing comes back.
+  // Entries of about 800 bytes: an append holds one. The first one gets through to b, and nothing
+  // comes back.
   cluster.isolate(['c']);
   cluster.network.setLink('b', 'a', 'drop');
   let appendCount = 0;

@@ -1,5 +1,6 @@
-// A member whose disk was emptied comes back as another replica: refused until an operator has it readmitted, a learner
-// until it has caught up, then a voter. Whoever crashes meanwhile, the leaders go on; old disks stay outside.
+// A member whose disk was emptied comes back as another replica: refused until an operator has it
+// readmitted, a learner until it has caught up, then a voter. Whoever crashes meanwhile, the
+// leaders go on; old disks stay outside.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

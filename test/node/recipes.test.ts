@@ -1,4 +1,5 @@
-// The recipes in a cluster, and their limits. What faults do to them is for their models in the simulator.
+// The recipes in a cluster, and their limits. What faults do to them is for their models in the
+// simulator.
 
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// How much of a log is kept: holds with owners, the slowest replica of a partition without a state machine, and what
-// the status says about it.
+// How much of a log is kept: holds with owners, the slowest replica of a partition without a state
+// machine, and what the status says about it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

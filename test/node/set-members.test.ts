@@ -1,5 +1,6 @@
-// The members of all partitions, as a caller wants them: step by step, from any node, under writes, and again after an
-// interruption. Which steps lead there is decided in `src/cluster/member-plan.ts`.
+// The members of all partitions, as a caller wants them: step by step, from any node, under writes,
+// and again after an interruption. Which steps lead there is decided in
+// `src/cluster/member-plan.ts`.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Who sends a snapshot: the leader, or another member that has the same bytes, when the leader is told to spare itself.
+// Who sends a snapshot: the leader, or another member that has the same bytes, when the leader is
+// told to spare itself.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

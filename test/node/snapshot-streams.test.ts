@@ -1,5 +1,6 @@
-// Snapshots as streams: what is applied while one is taken, where a broken transfer goes on, what damage does, how much of
-// one is in memory or on its way, and what of them is on a disk at any moment.
+// Snapshots as streams: what is applied while one is taken, where a broken transfer goes on, what
+// damage does, how much of one is in memory or on its way, and what of them is on a disk at any
+// moment.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// The way of a snapshot from the leader to a replica that is far behind: how long it may take, what breaks it off, and
-// how soon it begins again.
+// The way of a snapshot from the leader to a replica that is far behind: how long it may take, what
+// breaks it off, and how soon it begins again.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

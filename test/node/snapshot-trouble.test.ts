@@ -1,5 +1,6 @@
-// Snapshots that meet trouble: a part that cannot be read any more, a leader that goes while its bytes are synced, a peer
-// that does not answer, a rate so low that everybody has long given up, a machine that takes a failed read for the end.
+// Snapshots that meet trouble: a part that cannot be read any more, a leader that goes while its
+// bytes are synced, a peer that does not answer, a rate so low that everybody has long given up, a
+// machine that takes a failed read for the end.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

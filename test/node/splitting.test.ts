@@ -105,7 +105,10 @@ test('a replica with a slow disk splits and merges its own state, and is sent no
   assert.equal(receivedCount(cluster), 0);
 });
 
-/** "a" drives, and "b" leads the target. The machines that `gateOf` names take no snapshot before it resolves. */
+/**
+ * "a" drives, and "b" leads the target. The machines that `gateOf` names take no snapshot before it
+ * resolves.
+ */
 async function withSlowSnapshots(
   gateOf: (nodeId: string, partitionId: number) => Promise<void> | undefined,
 ): Promise<CounterCluster> {

@@ -1,5 +1,6 @@
-// Answers that are meant for an earlier life of a node. A question carries a number so that its answer finds it; the
-// numbers of two lives must not meet, or an old answer would be taken for a new one.
+// Answers that are meant for an earlier life of a node. A question carries a number so that its
+// answer finds it; the numbers of two lives must not meet, or an old answer would be taken for a
+// new one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

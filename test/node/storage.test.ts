@@ -1,5 +1,5 @@
-// What reaches the disk, when, and what happens while it does not: one sync per turn, answers only for what is durable,
-// and a node that stops rather than guess.
+// What reaches the disk, when, and what happens while it does not: one sync per turn, answers only
+// for what is durable, and a node that stops rather than guess.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -454,7 +454,8 @@ test('a replica whose pages of old entries were replaced by a new leader serves 
   await Promise.all(lost);
   for (const nodeId of ['a', 'b', 'c', 'd']) await cluster.crash(nodeId);
   cluster.network.heal();
-  // After its restart a has them on disk only. It leads, reads them for its followers, and none of them arrives.
+  // After its restart a has them on disk only. It leads, reads them for its followers, and none of
+  // them arrives.
   cluster.network.dropWhen(({ frame }) =>
     frame.items.some(
       (item) =>
@@ -476,7 +477,8 @@ test('a replica whose pages of old entries were replaced by a new leader serves 
   const isLed = (nodeId: string): boolean => cluster.node(nodeId).isLeader(1);
   await cluster.until(() => ['b', 'c', 'd'].some(isLed), 'another node leads');
   const other = ['b', 'c', 'd'].find(isLed) ?? 'b';
-  // More than is kept in memory, so that a, who stores them in place of its own, forgets them again.
+  // More than is kept in memory, so that a, who stores them in place of its own, forgets them
+  // again.
   for (let i = 0; i < 30; i++) {
     const data = text(`kept ${i} `.padEnd(200_000, '.'));
     await cluster.drive(cluster.node(other).replicate(1, 'put', data, { timeoutMs: 10_000 }));

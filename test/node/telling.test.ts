@@ -1,4 +1,5 @@
-// What errors and warnings tell about a cluster that has not formed, has two voters, or has removed a replica without its knowledge.
+// What errors and warnings tell about a cluster that has not formed, has two voters, or has removed
+// a replica without its knowledge.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

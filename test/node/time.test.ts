@@ -1,4 +1,5 @@
-// The time of the log when wall clocks are wrong: it follows their majority, and nothing expires early.
+// The time of the log when wall clocks are wrong: it follows their majority, and nothing expires
+// early.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

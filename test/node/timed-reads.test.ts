@@ -27,7 +27,10 @@ async function led(options: NodeClusterOptions = {}): Promise<NodeCluster> {
   return cluster;
 }
 
-/** The first request makes the voters store the length of their promises. The second one is granted now. */
+/**
+ * The first request makes the voters store the length of their promises. The second one is granted
+ * now.
+ */
 async function askForLease(cluster: NodeCluster, pauseMs = promiseMs): Promise<void> {
   await cluster.drive(cluster.node('a').read(1, lease));
   await cluster.run(pauseMs);

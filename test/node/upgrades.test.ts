@@ -1,4 +1,5 @@
-// Clusters of mixed releases: what their status says, which node may be restarted, and what keeps or ends the way back.
+// Clusters of mixed releases: what their status says, which node may be restarted, and what keeps
+// or ends the way back.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

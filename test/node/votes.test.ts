@@ -1,5 +1,6 @@
-// What a node promises in elections (§5.2, §5.5): a vote is on its disk before it is given, is kept over a crash, and the
-// time of whoever got it begins then. The other members are played by the test.
+// What a node promises in elections (§5.2, §5.5): a vote is on its disk before it is given, is kept
+// over a crash, and the time of whoever got it begins then. The other members are played by the
+// test.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

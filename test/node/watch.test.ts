@@ -1,4 +1,5 @@
-// Watches of the key-value store in virtual time: every change once, whatever happens to partitions, replicas and readers.
+// Watches of the key-value store in virtual time: every change once, whatever happens to
+// partitions, replicas and readers.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// §5.5 of the paper and 3.8 of the dissertation: what a replica must remember over a crash, and that nothing else needs
-// to survive. A crash loses every write that was not synced.
+// §5.5 of the paper and 3.8 of the dissertation: what a replica must remember over a crash, and
+// that nothing else needs to survive. A crash loses every write that was not synced.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -218,7 +218,8 @@ describe('§5.5, thesis 3.8', () => {
     deliver(cluster, appendOf(route, { previous: start, entries: [entryOf(2, 1), entryOf(3, 1)] }));
     act(cluster, 1, campaign);
     work(cluster, 1);
-    // Its request left, and replica 2 voted for a log that ends at 3; then 1 loses entries, term and vote.
+    // Its request left, and replica 2 voted for a log that ends at 3; then 1 loses entries, term
+    // and vote.
     crash(cluster, 1);
     replicaOf(cluster, 1).isDiskStalled = false;
     restart(cluster, 1);

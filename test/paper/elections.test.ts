@@ -1,5 +1,6 @@
-// §5.2 of the paper: who becomes leader, who votes for whom, and when a campaign begins. Also what etcd/raft and the
-// dissertation add: priorities (none in the paper), forgotten leaders, check-quorum (thesis 6.2).
+// §5.2 of the paper: who becomes leader, who votes for whom, and when a campaign begins. Also what
+// etcd/raft and the dissertation add: priorities (none in the paper), forgotten leaders,
+// check-quorum (thesis 6.2).
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,5 +1,6 @@
-// Dissertation 3.10: a leader hands leadership over on request. It stops taking proposals, brings the chosen voter up
-// to date, and tells it to campaign at once; if nothing comes of it, it goes on.
+// Dissertation 3.10: a leader hands leadership over on request. It stops taking proposals, brings
+// the chosen voter up to date, and tells it to campaign at once; if nothing comes of it, it goes
+// on.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

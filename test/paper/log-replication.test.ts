@@ -1,4 +1,5 @@
-// §5.3 of the paper: how entries get from the leader to everybody, and how logs that differ become equal again.
+// §5.3 of the paper: how entries get from the leader to everybody, and how logs that differ become
+// equal again.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -332,7 +333,9 @@ describe('Figure 7', () => {
   });
 });
 
-/** One scenario with everything that can be lost; `lostAt` is the position of the message that is. */
+/**
+ * One scenario with everything that can be lost; `lostAt` is the position of the message that is.
+ */
 function scenario(
   mode: { readonly asyncStorageWrites: boolean },
   lostAt: number,

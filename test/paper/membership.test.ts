@@ -1,5 +1,6 @@
-// §6 of the paper and chapter 4 of the dissertation: changing the members while the group works. Changes take effect
-// when they are applied, one at a time; several at once go through a joint configuration.
+// §6 of the paper and chapter 4 of the dissertation: changing the members while the group works.
+// Changes take effect when they are applied, one at a time; several at once go through a joint
+// configuration.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -263,7 +264,8 @@ describe('thesis 4.2.2: removing the current leader', () => {
 
   it('who stays learns from a vote answer that the removal is committed, and leads alone', () => {
     const cluster = ledCluster();
-    // 2 gets entries 3 (into the joint configuration) and 4 (out of it), but not that 4 is committed.
+    // 2 gets entries 3 (into the joint configuration) and 4 (out of it), but not that 4 is
+    // committed.
     cluster.isLost = (message) =>
       message.to === 2 &&
       ((message.type === 'appendEntries' && message.entries.some(({ index }) => index > 4)) ||
@@ -281,7 +283,8 @@ describe('thesis 4.2.2: removing the current leader', () => {
       [stateOf(cluster, 2).log.lastIndex, stateOf(cluster, 2).log.commitIndex],
       [4, 3],
     );
-    // It needs the votes of logs that are longer than its own, and whose owners do not campaign any more.
+    // It needs the votes of logs that are longer than its own, and whose owners do not campaign any
+    // more.
     heal(cluster);
     pass(cluster, 60);
     assert.deepEqual(leadersOf(cluster), [2]);

@@ -1,5 +1,6 @@
-// Dissertation 10.2: the leader writes to its disk in parallel with its followers, proposals are batched, appends are
-// pipelined. And the limits on all of it: every queue of the core is bounded, and the bound is reached here.
+// Dissertation 10.2: the leader writes to its disk in parallel with its followers, proposals are
+// batched, appends are pipelined. And the limits on all of it: every queue of the core is bounded,
+// and the bound is reached here.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

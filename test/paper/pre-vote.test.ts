@@ -1,5 +1,5 @@
-// Dissertation 9.6: a replica asks whether it would be elected before it enters a new term, so that one that was cut
-// off does not depose a healthy leader when it comes back.
+// Dissertation 9.6: a replica asks whether it would be elected before it enters a new term, so that
+// one that was cut off does not depose a healthy leader when it comes back.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,6 +1,7 @@
-// Random schedules over the core: lost, repeated and reordered messages, crashes that lose unsynced writes, restarts,
-// changes of the membership, transfers, snapshots. The safety rules are checked after every step (see
-// `core-safety.ts`); at the end everything is healed, and the group must go on within a bound.
+// Random schedules over the core: lost, repeated and reordered messages, crashes that lose unsynced
+// writes, restarts, changes of the membership, transfers, snapshots. The safety rules are checked
+// after every step (see `core-safety.ts`); at the end everything is healed, and the group must go
+// on within a bound.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,5 +1,6 @@
-// §8 of the paper and chapter 6 of the dissertation: reads that are linearizable without a log entry. 6.4: the leader
-// proves by a round of heartbeats that it still leads; 6.4.1: for a while after such a round a lease proves it.
+// §8 of the paper and chapter 6 of the dissertation: reads that are linearizable without a log
+// entry. 6.4: the leader proves by a round of heartbeats that it still leads; 6.4.1: for a while
+// after such a round a lease proves it.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,5 +1,6 @@
-// §5.4 of the paper: who may lead, and what counts as committed, so that no committed entry is ever lost. The rules
-// of Figure 3 are checked after every step of every test here (see `core-safety.ts`).
+// §5.4 of the paper: who may lead, and what counts as committed, so that no committed entry is ever
+// lost. The rules of Figure 3 are checked after every step of every test here (see
+// `core-safety.ts`).
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -38,7 +39,10 @@ import {
   voteRequestOf,
 } from '../support/core-messages.ts';
 
-/** Whether a voter with a log of these terms votes for a candidate whose log ends at `index` and `term`. */
+/**
+ * Whether a voter with a log of these terms votes for a candidate whose log ends at `index` and
+ * `term`.
+ */
 function votes(terms: readonly Term[], index: number, term: Term): boolean {
   const cluster = clusterWithLog(terms);
   const request = voteRequestOf({ from: 3, to: 1, term: 9 }, { index, term });
@@ -217,8 +221,8 @@ describe('§5.4.3', () => {
 });
 
 /**
- * (a) entry 2 of term 2 is on 1 and 2; (b) 5 has another one, of term 3; (c) 1 leads term 4 with the votes of 2 and 3.
- * 4 and 5 are cut off.
+ * (a) entry 2 of term 2 is on 1 and 2; (b) 5 has another one, of term 3; (c) 1 leads term 4 with
+ * the votes of 2 and 3. 4 and 5 are cut off.
  */
 function figure8(mode: { readonly asyncStorageWrites: boolean }): CoreCluster {
   const cluster = newCluster({ voters: [1, 2, 3, 4, 5], ...mode });

@@ -1,5 +1,5 @@
-// §5.1 and §5.5 of the paper: terms are the clock of a group. Whoever hears of a later one adopts it, and nothing of
-// an earlier one has an effect.
+// §5.1 and §5.5 of the paper: terms are the clock of a group. Whoever hears of a later one adopts
+// it, and nothing of an earlier one has an effect.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

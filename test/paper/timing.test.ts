@@ -1,4 +1,5 @@
-// §5.6 of the paper: broadcastTime ≪ electionTimeout. Time is counted in ticks; nothing but ticks moves it.
+// §5.6 of the paper: broadcastTime ≪ electionTimeout. Time is counted in ticks; nothing but ticks
+// moves it.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,5 +1,6 @@
-// The check after a power cut: every key is read through every node, linearizably and from its own state, and judged by
-// what the writers know; and all nodes list the same keys with the same indexes.
+// The check after a power cut: every key is read through every node, linearizably and from its own
+// state, and judged by what the writers know; and all nodes list the same keys with the same
+// indexes.
 
 import { HttpConnection } from '../../src/server/demo/http-connection.ts';
 import { eventually, statusOf } from '../server/support.ts';

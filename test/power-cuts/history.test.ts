@@ -1,4 +1,5 @@
-// The judge of the power cuts: it must see a lost, an undone and a damaged write, and accuse nobody else.
+// The judge of the power cuts: it must see a lost, an undone and a damaged write, and accuse nobody
+// else.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,6 +1,7 @@
-// What the writers know of each key, and what a read may therefore find: the last acknowledged write, put or delete, or a
-// later one of which nobody knows whether it took effect. When all processes have ended since, what is found is settled:
-// no open write can come behind it, and it must never be undone.
+// What the writers know of each key, and what a read may therefore find: the last acknowledged
+// write, put or delete, or a later one of which nobody knows whether it took effect. When all
+// processes have ended since, what is found is settled: no open write can come behind it, and it
+// must never be undone.
 
 /** What a read finds. */
 export interface Found {

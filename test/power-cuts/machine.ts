@@ -119,7 +119,10 @@ export class Machine {
   }
 }
 
-/** The calls return 0 and do nothing, from the moment on at which strace has taken hold of the process. */
+/**
+ * The calls return 0 and do nothing, from the moment on at which strace has taken hold of the
+ * process.
+ */
 function leaveSyncsOut(pid: number | undefined): void {
   const calls = 'fsync,fdatasync';
   const flags = ['-e', `trace=${calls}`, '-e', `inject=${calls}:retval=0`];

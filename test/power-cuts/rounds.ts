@@ -1,5 +1,6 @@
-// Rounds of a cluster whose machines lose their power: load, a moment at which it fails, a start from what the disks have,
-// and the check of what the nodes say then. The disks go on to the next round as they are.
+// Rounds of a cluster whose machines lose their power: load, a moment at which it fails, a start
+// from what the disks have, and the check of what the nodes say then. The disks go on to the next
+// round as they are.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -57,7 +58,10 @@ interface Plan {
   /** Whose power fails. */
   readonly cut: readonly Machine[];
   readonly loadMs: number;
-  /** Milliseconds from the moment to the cut; during starts there are several, one start after the other. */
+  /**
+   * Milliseconds from the moment to the cut; during starts there are several, one start after the
+   * other.
+   */
   readonly delaysMs: readonly number[];
 }
 
@@ -89,7 +93,8 @@ export async function makeCluster(
   }
   const met = { load: 0, start: 0, checkpoint: 0, snapshot: 0 };
   const tally = { rounds: 0, cuts: 0, cutsOfAll: 0, met };
-  // The writers draw as fast as they get answers: a stream of their own keeps the rounds those of the seed.
+  // The writers draw as fast as they get answers: a stream of their own keeps the rounds those of
+  // the seed.
   const writers = newWriters(seededRandom(random.below(2 ** 32)), httpPorts);
   return { machines, writers, random, tally };
 }
@@ -121,7 +126,8 @@ export async function playRound(
   const load = writers.start();
   await pause(plan.loadMs);
   const metCount = await cutAtMoment(cluster, plan);
-  // Where some go on, the load does, too, until the others are back. Where none did, what is found must be there for good.
+  // Where some go on, the load does, too, until the others are back. Where none did, what is found
+  // must be there for good.
   if (isAllCut) await load.stop();
   await startAll(cut, machines);
   await load.stop();

@@ -1,6 +1,6 @@
-// Disks whose power can be cut: ext4 volumes in files, mounted by loop. The kernel shuts one down without a flush, as if
-// its cable was pulled: what it had not written by itself, or because it was asked to, is gone at the next mount, which
-// recovers the file system from its journal.
+// Disks whose power can be cut: ext4 volumes in files, mounted by loop. The kernel shuts one down
+// without a flush, as if its cable was pulled: what it had not written by itself, or because it was
+// asked to, is gone at the next mount, which recovers the file system from its journal.
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,11 +12,13 @@ import { text } from 'node:stream/consumers';
 const volumeBytes = 1_073_741_824;
 
 /**
- * Shuts the volumes down that are mounted at its arguments when it gets a line: the ids of the processes that use them. The
- * request is EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32); 2 is EXT4_GOING_FLAGS_NOLOGFLUSH.
+ * Shuts the volumes down that are mounted at its arguments when it gets a line: the ids of the
+ * processes that use them. The request is EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32); 2 is
+ * EXT4_GOING_FLAGS_NOLOGFLUSH.
  *
- * The processes are killed first, so that they run no instruction more. They would be told lies: for a file that has grown,
- * an fdatasync that the shutdown interrupts returns success, and its bytes are gone (seen with Linux 6.18).
+ * The processes are killed first, so that they run no instruction more. They would be told lies:
+ * for a file that has grown, an fdatasync that the shutdown interrupts returns success, and its
+ * bytes are gone (seen with Linux 6.18).
  */
 const switchProgram = `
   my $flags = pack("L", 2);
@@ -60,12 +62,18 @@ export function unmount({ path }: Volume): void {
   run('umount', path);
 }
 
-/** Unmounts it as soon as nobody uses it any more; for the end of a process, which waits for nothing. */
+/**
+ * Unmounts it as soon as nobody uses it any more; for the end of a process, which waits for
+ * nothing.
+ */
 export function letGo({ path }: Volume): void {
   spawnSync('umount', ['--lazy', path], { stdio: 'ignore' });
 }
 
-/** The power of some volumes. It is at hand, so that a cut comes within microseconds and for all of them at once. */
+/**
+ * The power of some volumes. It is at hand, so that a cut comes within microseconds and for all of
+ * them at once.
+ */
 export class PowerSwitch {
   readonly #child: ChildProcess;
   readonly #complaint: Promise<string>;

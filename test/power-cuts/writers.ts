@@ -1,5 +1,5 @@
-// The load: writers with keys of their own, which put, overwrite and delete through any node that answers, and book what
-// each of them was told.
+// The load: writers with keys of their own, which put, overwrite and delete through any node that
+// answers, and book what each of them was told.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../src/base/http-errors.ts';

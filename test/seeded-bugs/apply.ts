@@ -1,5 +1,5 @@
-// Loaded with `--import`: this process runs with the seeded bug that KOMMANDER_SEEDED_BUG names. The files stay as they are:
-// the changed text is what Node reads.
+// Loaded with `--import`: this process runs with the seeded bug that KOMMANDER_SEEDED_BUG names.
+// The files stay as they are: the changed text is what Node reads.
 
 import { registerHooks } from 'node:module';
 import path from 'node:path';

@@ -12,9 +12,15 @@ export interface SeededBug {
   readonly profile: ProfileName;
   /** The model that runs in it, if any. */
   readonly model?: string;
-  /** Replicas are compared in its run. Other runs go without, so that a change of the comparison does not move their seeds. */
+  /**
+   * Replicas are compared in its run. Other runs go without, so that a change of the comparison
+   * does not move their seeds.
+   */
   readonly isCompared?: boolean;
-  /** A seed of it that finds the bug. A change of the sources may move it: `npm run seeded-bugs -- --write` finds another. */
+  /**
+   * A seed of it that finds the bug. A change of the sources may move it:
+   * `npm run seeded-bugs -- --write` finds another.
+   */
   readonly seed: number;
   readonly places: readonly Place[];
 }

@@ -1,5 +1,6 @@
-// Known bugs that prove the simulator: each breaks one rule of Raft, of storage, membership, reads or ranges, and is found within
-// a few seeds of its profile. `npm run seeded-bugs` applies them to a copy of the sources, one at a time.
+// Known bugs that prove the simulator: each breaks one rule of Raft, of storage, membership, reads
+// or ranges, and is found within a few seeds of its profile. `npm run seeded-bugs` applies them to
+// a copy of the sources, one at a time.
 
 import type { SeededBug } from './bug.ts';
 import { modelBugs } from './model-bugs.ts';

@@ -1,10 +1,12 @@
-// How a seeded bug says what it changes: the name of a function, and one of a few kinds of change at a place that syntax
-// names ("the second condition"). No text of the source is quoted, so that files, variables and lines may change freely.
+// How a seeded bug says what it changes: the name of a function, and one of a few kinds of change
+// at a place that syntax names ("the second condition"). No text of the source is quoted, so that
+// files, variables and lines may change freely.
 
 import { parseSync } from 'oxc-parser';
 
 /**
- * A change within one function. `at` counts the places of that kind within it, in the order of the text, from 1 (default).
+ * A change within one function. `at` counts the places of that kind within it, in the order of the
+ * text, from 1 (default).
  */
 export type Change =
   /** The condition of an `if`, a loop or a `? :` always holds, or never. */
@@ -13,7 +15,10 @@ export type Change =
   | { readonly only: 'left' | 'right'; readonly of: string; readonly at?: number }
   /** An operator, the name of a called method, or a literal becomes another one. */
   | { readonly replace: string; readonly by: string; readonly at?: number }
-  /** The statement that calls `call`, or assigns to a variable or property of that name, is left out. */
+  /**
+   * The statement that calls `call`, or assigns to a variable or property of that name, is left
+   * out.
+   */
   | { readonly without: string; readonly at?: number }
   /** The property of an object literal gets this value. */
   | { readonly property: string; readonly is: string; readonly at?: number }

@@ -6,7 +6,10 @@ import { must } from '../../src/base/assert.ts';
 import type { Place, SeededBug } from './bug.ts';
 import { changed, type FunctionIndex, functionsOf } from './change.ts';
 
-/** Every source file of the library but tests and what serves them, by its path from the project's root. */
+/**
+ * Every source file of the library but tests and what serves them, by its path from the project's
+ * root.
+ */
 export type Sources = ReadonlyMap<string, string>;
 
 export function readSources(root: string): Sources {

@@ -1,4 +1,5 @@
-// Backups over HTTP and by command: a cluster that is written to is copied, and the copy becomes another cluster.
+// Backups over HTTP and by command: a cluster that is written to is copied, and the copy becomes
+// another cluster.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';

@@ -1,4 +1,5 @@
-// A server is ready only when its replicas have caught up since its start, and its peers have found it.
+// A server is ready only when its replicas have caught up since its start, and its peers have found
+// it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// `kommander members` and the commands below it, as a user types them, against three servers and against an old one.
+// `kommander members` and the commands below it, as a user types them, against three servers and
+// against an old one.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

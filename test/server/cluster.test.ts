@@ -1,4 +1,5 @@
-// Three servers in one process, with real consensus and a real network: what any client may rely on at any node.
+// Three servers in one process, with real consensus and a real network: what any client may rely on
+// at any node.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -1,4 +1,5 @@
-// The command `kommander` as a user types it: help, refusals and their exit codes, and the client commands.
+// The command `kommander` as a user types it: help, refusals and their exit codes, and the client
+// commands.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

@@ -1,5 +1,6 @@
-// A cluster that lies: every node acknowledges writes that the other nodes never hear of. Run with `serve` it is one
-// such node; otherwise it runs the demo over three of them. A demo that does not find this out proves nothing.
+// A cluster that lies: every node acknowledges writes that the other nodes never hear of. Run with
+// `serve` it is one such node; otherwise it runs the demo over three of them. A demo that does not
+// find this out proves nothing.
 
 import { runDemo } from '../../src/server/demo/demo.ts';
 import { readDemoOptions } from '../../src/server/demo/options.ts';

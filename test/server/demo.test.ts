@@ -1,5 +1,6 @@
-// The demo as a user runs it: a cluster of processes whose leader is killed under load, and a summary that can be
-// believed. It runs for seconds, not to measure but to see that all of it works together.
+// The demo as a user runs it: a cluster of processes whose leader is killed under load, and a
+// summary that can be believed. It runs for seconds, not to measure but to see that all of it works
+// together.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -51,7 +52,10 @@ async function exitCode(demo: Demo): Promise<number | null> {
   return code;
 }
 
-/** Seconds of load within which a leader is killed; one client, which writes as fast as it can, so that other tests go on. */
+/**
+ * Seconds of load within which a leader is killed; one client, which writes as fast as it can, so
+ * that other tests go on.
+ */
 const killing = [
   ...['--seconds', sized('3', '10'), '--kill-leader-every', '1'],
   ...['--clients', sized('1', '8'), '--json'],

@@ -1,5 +1,5 @@
-// A node without consensus for tests of the HTTP layer: it gives every write the next index and applies it at once. A
-// test can make the next calls fail, or hold them until it lets them go.
+// A node without consensus for tests of the HTTP layer: it gives every write the next index and
+// applies it at once. A test can make the next calls fail, or hold them until it lets them go.
 
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
 import { evenRanges } from '../../src/cluster/hash-ranges.ts';

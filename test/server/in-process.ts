@@ -1,5 +1,5 @@
-// Servers inside the process of the test, with the options of `kommander serve`: for nodes that only have to be there and to
-// answer. Nodes that are killed are processes: `node-process.ts`.
+// Servers inside the process of the test, with the options of `kommander serve`: for nodes that
+// only have to be there and to answer. Nodes that are killed are processes: `node-process.ts`.
 
 import type { TestContext } from 'node:test';
 import { readServeOptions, type ServeOptions } from '../../src/server/options/serve.ts';

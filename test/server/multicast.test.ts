@@ -1,5 +1,6 @@
-// Servers that know each other's ids and nothing else: they find each other by multicast on the loopback
-// interface, go on when one comes back elsewhere, and do not take in whoever was not named.
+// Servers that know each other's ids and nothing else: they find each other by multicast on the
+// loopback interface, go on when one comes back elsewhere, and do not take in whoever was not
+// named.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';

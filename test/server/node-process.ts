@@ -1,5 +1,5 @@
-// Servers as processes of their own, for tests: started, killed and started again on their directories, and what a client
-// asks of them.
+// Servers as processes of their own, for tests: started, killed and started again on their
+// directories, and what a client asks of them.
 
 import assert from 'node:assert/strict';
 import {

@@ -1,4 +1,5 @@
-// The commands and routes for partitions, with two real servers of which one holds only some partitions.
+// The commands and routes for partitions, with two real servers of which one holds only some
+// partitions.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -1,4 +1,5 @@
-// The key-value store of one real node in virtual time, while it is split and merged: by itself, and during listings.
+// The key-value store of one real node in virtual time, while it is split and merged: by itself,
+// and during listings.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -65,8 +65,8 @@ interface MemberJson {
 const writerPauseMs = 20;
 
 /**
- * Eight writers, each writes one key after the other through each node in turn, and each until it is acknowledged. `stop`
- * says how many were, by writer.
+ * Eight writers, each writes one key after the other through each node in turn, and each until it
+ * is acknowledged. `stop` says how many were, by writer.
  */
 function startLoad(nodes: readonly NodeProcess[]): { stop(): Promise<readonly number[]> } {
   let isStopping = false;

@@ -1,5 +1,5 @@
-// Servers that know each other's ids and a registry: they find each other in it, go on while it is down, and
-// find a member that comes back elsewhere.
+// Servers that know each other's ids and a registry: they find each other in it, go on while it is
+// down, and find a member that comes back elsewhere.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,5 @@
-// The reload of a server's settings, and `serve --check`: real servers in this process, with real files.
+// The reload of a server's settings, and `serve --check`: real servers in this process, with real
+// files.
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';

@@ -1,5 +1,5 @@
-// `kommander replay` as a user runs it: what it prints of a file of evidence, how it ends, what it says of a file that is
-// none; and that `kommander serve` leaves such files in its data directory.
+// `kommander replay` as a user runs it: what it prints of a file of evidence, how it ends, what it
+// says of a file that is none; and that `kommander serve` leaves such files in its data directory.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// What the tests of real servers share: options, waiting for a condition with a deadline that fails.
+// What the tests of real servers share: options, waiting for a condition with a deadline that
+// fails.
 
 import type { ServeOptions } from '../../src/server/options/serve.ts';
 

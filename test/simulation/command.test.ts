@@ -1,5 +1,5 @@
-// `npm run sim` as a person uses it: its last line, its exit code, and what it prints when a rule is broken. For that it runs
-// with a seeded bug.
+// `npm run sim` as a person uses it: its last line, its exit code, and what it prints when a rule
+// is broken. For that it runs with a seeded bug.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -1,5 +1,6 @@
-// The simulated disk below the real engine: it keeps what it promised, loses only what nobody was promised, and its
-// damage is found. A disk that is kinder than a real one would hide bugs, one that is crueller would invent them.
+// The simulated disk below the real engine: it keeps what it promised, loses only what nobody was
+// promised, and its damage is found. A disk that is kinder than a real one would hide bugs, one
+// that is crueller would invent them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

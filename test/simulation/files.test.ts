@@ -1,4 +1,5 @@
-// The simulated files themselves: what a power loss may take, when several syncs are under way at a time.
+// The simulated files themselves: what a power loss may take, when several syncs are under way at a
+// time.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// The profile in which nodes join, leave and move: short runs here, and long ones at full size in `quick.test.ts`.
+// The profile in which nodes join, leave and move: short runs here, and long ones at full size in
+// `quick.test.ts`.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// Machines that are restored from an older image: the disks give back exactly what they had, and the fault leads to a node that
-// is recognised, emptied and readmitted.
+// Machines that are restored from an older image: the disks give back exactly what they had, and
+// the fault leads to a node that is recognised, emptied and readmitted.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

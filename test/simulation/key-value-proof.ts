@@ -37,7 +37,8 @@ export function keyValueProof(
   const isFleet = profile === 'fleet';
   const isIdle = profile === 'idle';
   const nodes = oneOf(random, isFleet ? [4, 5, 7] : [3, 3, 5, 5, 7]);
-  // One partition under many writers of large values: its log is long, and every entry is a message of its own.
+  // One partition under many writers of large values: its log is long, and every entry is a message
+  // of its own.
   const isHeavy = random.below(4) === 0 && !isFleet && !isIdle;
   // Entries that travel one by one reach a quorum one by one.
   const isApart = profile === 'moments';

@@ -1,5 +1,6 @@
-// What simulated partitions have: machines with a store of their own, which crash in the middle of their work, logs without
-// a machine, and snapshots that rot. What a machine, or the library, does wrong with them is found.
+// What simulated partitions have: machines with a store of their own, which crash in the middle of
+// their work, logs without a machine, and snapshots that rot. What a machine, or the library, does
+// wrong with them is found.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -136,7 +137,10 @@ test('a snapshot that rots is known to be rotten until it is gone, and cannot be
   }
 });
 
-/** Runs seeds of the key-value proof with these machines. The quick run ends early, once it has `wanted`. */
+/**
+ * Runs seeds of the key-value proof with these machines. The quick run ends early, once it has
+ * `wanted`.
+ */
 async function runsOf(
   machines: MachineKind,
   wanted: readonly (keyof SimulationResult['coverage'] | 'violation')[],

@@ -1,4 +1,5 @@
-// Every model holds in short runs, and at full size in long ones of all its profiles. And what a model may rely on.
+// Every model holds in short runs, and at full size in long ones of all its profiles. And what a
+// model may rely on.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

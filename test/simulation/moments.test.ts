@@ -1,4 +1,5 @@
-// Faults that wait for a moment find it: each one leads a cluster, with nothing else going wrong, into the state that it is for.
+// Faults that wait for a moment find it: each one leads a cluster, with nothing else going wrong,
+// into the state that it is for.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,6 @@
-// The simulated network: while nothing is wrong with it, it is a transport like the others; its faults are those that a
-// real one has, and no more. What a link does to frames is drawn from a seed.
+// The simulated network: while nothing is wrong with it, it is a transport like the others; its
+// faults are those that a real one has, and no more. What a link does to frames is drawn from a
+// seed.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// The simulator over whole nodes, as every change has to pass it: some seeds of the quick profile; at full size many, and the
-// other profiles too. A failing seed prints the command that repeats it.
+// The simulator over whole nodes, as every change has to pass it: some seeds of the quick profile;
+// at full size many, and the other profiles too. A failing seed prints the command that repeats it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -23,7 +23,10 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
 
 let seedCount = 0;
 let operationCount = 0;
-/** Histories that were compared to their end, and others: that has a limit in real time, which a busy machine may meet. */
+/**
+ * Histories that were compared to their end, and others: that has a limit in real time, which a
+ * busy machine may meet.
+ */
 let checkedCount = 0;
 let undecidedCount = 0;
 

@@ -1,4 +1,5 @@
-// The profiles in which partitions change or sleep: short runs here, and long ones at full size in `quick.test.ts`.
+// The profiles in which partitions change or sleep: short runs here, and long ones at full size in
+// `quick.test.ts`.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,7 +15,10 @@ import { keyValueProof } from './key-value-proof.ts';
 
 const seedsMax = 30;
 
-/** Runs short seeds until they have reached all states. Which seed reaches which changes with the sources. */
+/**
+ * Runs short seeds until they have reached all states. Which seed reaches which changes with the
+ * sources.
+ */
 async function reach(profile: ProfileName, states: readonly CoverageState[]): Promise<void> {
   const faults = { ...profiles[profile], offPercent: 0, gapMs: [120] };
   let missing = states;

@@ -1,4 +1,5 @@
-// The simulator finds the seeded bugs that it finds most quickly, and at full size all of them, as `npm run seeded-bugs` does.
+// The simulator finds the seeded bugs that it finds most quickly, and at full size all of them, as
+// `npm run seeded-bugs` does.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

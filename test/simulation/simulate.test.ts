@@ -1,5 +1,6 @@
-// The simulator from outside: bugs in a user's machine are found and reported, runs are made smaller, what is left out of
-// a plan changes nothing about the rest, and bad options are refused with what is wrong about them.
+// The simulator from outside: bugs in a user's machine are found and reported, runs are made
+// smaller, what is left out of a plan changes nothing about the rest, and bad options are refused
+// with what is wrong about them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// The trials of the profile `everything`, each alone in a short run: it reaches its states, and the rules of progress hold.
+// The trials of the profile `everything`, each alone in a short run: it reaches its states, and the
+// rules of progress hold.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// What the tests of backups share: taking one of a node, writing it down, and a new cluster that is made of it.
+// What the tests of backups share: taking one of a node, writing it down, and a new cluster that is
+// made of it.
 
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,11 +1,14 @@
-// Headless Chromium for tests: the one on the PATH, driven by Playwright. It reaches nothing but this machine.
+// Headless Chromium for tests: the one on the PATH, driven by Playwright. It reaches nothing but
+// this machine.
 
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { Browser } from 'playwright-core';
 
 const folders = (process.env.PATH ?? '').split(path.delimiter);
-/** The shell is the same engine without the browser's own windows, which cost more than the pages. */
+/**
+ * The shell is the same engine without the browser's own windows, which cost more than the pages.
+ */
 const executablePath = ['chromium-headless-shell', 'chromium']
   .flatMap((name) => folders.map((folder) => path.join(folder, name)))
   .find((file) => existsSync(file));
@@ -13,7 +16,10 @@ const executablePath = ['chromium-headless-shell', 'chromium']
 /** For the option `skip` of a test. */
 export const skipWithoutBrowser = executablePath === undefined && 'chromium is not installed';
 
-/** A start costs about a second: share the browser among tests, and close it. Names that end in `.test` lead to 127.0.0.1. */
+/**
+ * A start costs about a second: share the browser among tests, and close it. Names that end in
+ * `.test` lead to 127.0.0.1.
+ */
 export async function openBrowser(): Promise<Browser> {
   if (executablePath === undefined) throw new Error('chromium is not installed');
   const { chromium } = await import('playwright-core');

@@ -1,5 +1,6 @@
-// Linearizability by trying every order, for histories of a few operations: the definition written down, to compare the
-// checker with. Nothing is remembered, nothing is pruned. Also models that do not help a search to prune.
+// Linearizability by trying every order, for histories of a few operations: the definition written
+// down, to compare the checker with. Nothing is remembered, nothing is pruned. Also models that do
+// not help a search to prune.
 
 import type {
   HistoryOperation,
@@ -18,8 +19,9 @@ export function withoutHints<State, Input, Output>(
 }
 
 /**
- * Whether the operations that returned at `until` or before can be put in an order, with any of the others between
- * them, in which the model answers as they say. One must come before another when it returned before that one's call.
+ * Whether the operations that returned at `until` or before can be put in an order, with any of the
+ * others between them, in which the model answers as they say. One must come before another when it
+ * returned before that one's call.
  */
 export function isLinearizable<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
@@ -47,7 +49,10 @@ export function isLinearizable<State, Input, Output>(
   return canPlace(model.init(), history);
 }
 
-/** Whether `order` is one in which the model answers as they say, and in which nobody comes before one that returned. */
+/**
+ * Whether `order` is one in which the model answers as they say, and in which nobody comes before
+ * one that returned.
+ */
 export function isLinearization<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
   order: readonly HistoryOperation<Input, Output>[],

@@ -1,5 +1,5 @@
-// Certificates for the time of a test: those that `kommander certs dev` makes, and others, with names of one's own, signed
-// by nobody else.
+// Certificates for the time of a test: those that `kommander certs dev` makes, and others, with
+// names of one's own, signed by nobody else.
 
 import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,10 @@ import { systemClock } from '../../src/time/system-clock.ts';
 /** The files of `name`, which is a node or `client`. */
 export type CertificatesOf = (name: string) => TlsFiles & { readonly caFile: string };
 
-/** An authority, and certificates for nodes and `client`. Without `hosts` they say nothing of where a node is. */
+/**
+ * An authority, and certificates for nodes and `client`. Without `hosts` they say nothing of where
+ * a node is.
+ */
 export async function testCertificates(
   t: TestContext,
   nodes: readonly string[],
@@ -30,7 +33,10 @@ export async function testCertificates(
   });
 }
 
-/** Writes NAME.pem and NAME.key, and returns their paths. The certificate is good for an hour, or has ended an hour ago. */
+/**
+ * Writes NAME.pem and NAME.key, and returns their paths. The certificate is good for an hour, or
+ * has ended an hour ago.
+ */
 export async function writeSelfSigned(
   directory: string,
   name: string,

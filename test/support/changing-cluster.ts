@@ -1,4 +1,5 @@
-// What tests of changing members share: who the members are, nodes that join, and writes that go on meanwhile.
+// What tests of changing members share: who the members are, nodes that join, and writes that go on
+// meanwhile.
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../src/base/errors.ts';
@@ -49,7 +50,10 @@ export async function joinsEnd(cluster: NodeCluster, nodeIds: string): Promise<v
   await cluster.until(() => nodeIds.split('').every(isDone), 'all nodes have their replicas');
 }
 
-/** Writes to all partitions until it is told to end. @returns what was acknowledged, by partition */
+/**
+ * Writes to all partitions until it is told to end.
+ * @returns what was acknowledged, by partition
+ */
 export function beginWrites(
   cluster: NodeCluster,
   nodeId: string,

@@ -1,6 +1,7 @@
-// The command line of `kommander` in two ways: as a process of its own, which is what users start, and inside the process of
-// the test, which costs a hundredth of it. What only a process has is tested with `startCommand`: signals, standard input,
-// the command `serve`, arguments that are no text, and that it ends by itself. The rest is tested with `runCommand`.
+// The command line of `kommander` in two ways: as a process of its own, which is what users start,
+// and inside the process of the test, which costs a hundredth of it. What only a process has is
+// tested with `startCommand`: signals, standard input, the command `serve`, arguments that are no
+// text, and that it ends by itself. The rest is tested with `runCommand`.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { spawn } from 'node:child_process';
@@ -51,7 +52,10 @@ export function startCommand(
   });
 }
 
-/** What the command that runs in this asynchronous context prints; the test runner prints outside of it. */
+/**
+ * What the command that runs in this asynchronous context prints; the test runner prints outside of
+ * it.
+ */
 const printing = new AsyncLocalStorage<Record<'stdout' | 'stderr', Buffer[]>>();
 
 for (const name of ['stdout', 'stderr'] as const) {

@@ -1,5 +1,6 @@
-// Histories for the linearizability checker and its benchmark: clients that call, take effect and return in a random
-// order against one machine, which is atomic, and right unless a fault is asked for. A seed repeats a history exactly.
+// Histories for the linearizability checker and its benchmark: clients that call, take effect and
+// return in a random order against one machine, which is atomic, and right unless a fault is asked
+// for. A seed repeats a history exactly.
 
 import { type Random, seededRandom } from '../../src/base/random.ts';
 import type { HistoryOperation } from '../../src/testing/linearizability/history.ts';
@@ -28,7 +29,10 @@ export interface HistoryShape {
   readonly clientCount: number;
   readonly operationCount: number;
   readonly keyCount: number;
-  /** Share of operations whose outcome their client does not learn: half took effect, some of them late. */
+  /**
+   * Share of operations whose outcome their client does not learn: half took effect, some of them
+   * late.
+   */
   readonly unknownShare?: number;
   readonly fault?: Fault;
   /** Default 0.05. */
@@ -76,7 +80,10 @@ interface OpenCall<Input, Output> {
   output: Output | undefined;
 }
 
-/** Every turn one client, drawn at random, goes on: it calls, or its operation takes effect, or it returns. */
+/**
+ * Every turn one client, drawn at random, goes on: it calls, or its operation takes effect, or it
+ * returns.
+ */
 function history<Input, Output>(
   random: Random,
   { clientCount, operationCount, unknownShare = 0, eventsPerTime = 1 }: HistoryShape,

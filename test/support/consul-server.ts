@@ -1,6 +1,7 @@
-// A stand-in for a Consul agent, because Debian has none to test with: the calls that the adapter makes, written from
-// Consul's published HTTP API (agent service, agent check, health, blocking queries). It refuses whatever that API does
-// not know, so that a wrong call is noticed. Whether it is like Consul in everything nobody has tried.
+// A stand-in for a Consul agent, because Debian has none to test with: the calls that the adapter
+// makes, written from Consul's published HTTP API (agent service, agent check, health, blocking
+// queries). It refuses whatever that API does not know, so that a wrong call is noticed. Whether it
+// is like Consul in everything nobody has tried.
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -28,8 +29,8 @@ export interface ConsulServer {
   /** Calls that the API does not know, and why. */
   readonly refused: string[];
   /**
-   * Whether the token has `node:read`. Without it lists lack all instances, and from Consul 1.11 on a header says that
-   * something was left out.
+   * Whether the token has `node:read`. Without it lists lack all instances, and from Consul 1.11 on
+   * a header says that something was left out.
    */
   readsNodes: boolean;
   /** As of Consul 1.11. */

@@ -1,6 +1,7 @@
-// A cluster of real cores in memory: a network that is a list of messages, disks that forget what was not synced, and
-// a state machine per replica. Nothing moves until a test says so, everything is drawn from one seed, and after every
-// step the replica's invariants and the safety rules of the whole cluster are checked.
+// A cluster of real cores in memory: a network that is a list of messages, disks that forget what
+// was not synced, and a state machine per replica. Nothing moves until a test says so, everything
+// is drawn from one seed, and after every step the replica's invariants and the safety rules of the
+// whole cluster are checked.
 
 import { assert, must } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
@@ -71,7 +72,10 @@ import {
   type SafetyRecord,
 } from './core-safety.ts';
 
-/** Options of every core of a cluster. Storage, identity, randomness and tracing come from the cluster. */
+/**
+ * Options of every core of a cluster. Storage, identity, randomness and tracing come from the
+ * cluster.
+ */
 export type CoreOptions = Partial<
   Omit<RaftConfig, 'id' | 'initial' | 'storage' | 'random' | 'trace'>
 >;
@@ -105,7 +109,10 @@ export interface Replica {
   /** Asynchronous mode: requests of the core that are not carried out yet. */
   appendWork: StorageAppend[];
   applyWork: StorageApply[];
-  /** A stalled disk does nothing until a test says so. In synchronous mode the whole replica waits for it. */
+  /**
+   * A stalled disk does nothing until a test says so. In synchronous mode the whole replica waits
+   * for it.
+   */
   isDiskStalled: boolean;
   /** Entries below the core's memory are not at hand: reading them must wait for `warmUp`. */
   isDiskCold: boolean;
@@ -319,7 +326,10 @@ function giveResponse(cluster: CoreCluster, replica: Replica, message: Message):
   }
 }
 
-/** Asynchronous mode: carries out the oldest request to the state machine. @returns whether there was one */
+/**
+ * Asynchronous mode: carries out the oldest request to the state machine.
+ * @returns whether there was one
+ */
 export function workApply(cluster: CoreCluster, id: ReplicaId): boolean {
   const replica = replicaOf(cluster, id);
   const work = replica.isUp ? replica.applyWork.shift() : undefined;
@@ -514,7 +524,10 @@ export function warmUp(cluster: CoreCluster, id: ReplicaId): void {
   act(cluster, id, storageReady);
 }
 
-/** From now on nothing passes between `group` and the others; what is on the way between them is lost. */
+/**
+ * From now on nothing passes between `group` and the others; what is on the way between them is
+ * lost.
+ */
 export function partition(cluster: CoreCluster, group: readonly ReplicaId[]): void {
   const isCut = ({ from, to }: PeerMessage) => group.includes(from) !== group.includes(to);
   cluster.isLost = isCut;

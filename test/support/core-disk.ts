@@ -1,5 +1,6 @@
-// The disk of one replica in memory. What was written but not synced is a list of writes: a crash keeps a prefix of
-// them, as a log store does that appends in order. The core reads what was written, durable or not.
+// The disk of one replica in memory. What was written but not synced is a list of writes: a crash
+// keeps a prefix of them, as a log store does that appends in order. The core reads what was
+// written, durable or not.
 
 import { assert } from '../../src/base/assert.ts';
 import { entryBytes } from '../../src/raft/log.ts';
@@ -18,7 +19,9 @@ import {
 /** What a disk holds. */
 export interface DiskImage {
   readonly hardState: HardState;
-  /** What a restart begins with; index 0: nothing but the first members. At least `compacted.index`. */
+  /**
+   * What a restart begins with; index 0: nothing but the first members. At least `compacted.index`.
+   */
   readonly snapshot: Snapshot;
   readonly compacted: { readonly index: LogIndex; readonly term: Term };
   /** Contiguous, from `compacted.index + 1` on. */
@@ -40,8 +43,9 @@ export interface Disk {
 }
 
 /**
- * The disk of one of a group's first members. The group begins behind a snapshot of index 1 and term 1, because its
- * first members stand in no entry: who joins later must not read the log from its beginning.
+ * The disk of one of a group's first members. The group begins behind a snapshot of index 1 and
+ * term 1, because its first members stand in no entry: who joins later must not read the log from
+ * its beginning.
  */
 export function firstDisk(confState: ConfState): Disk {
   const start = { index: 1, term: 1 };

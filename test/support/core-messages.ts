@@ -103,8 +103,8 @@ export function snapshotOf(
 }
 
 /**
- * Three voters of which replica 1 has a log with these terms behind index 1 (term 1), as a leader 2 of `term` gave it;
- * the other two are played by the test.
+ * Three voters of which replica 1 has a log with these terms behind index 1 (term 1), as a leader 2
+ * of `term` gave it; the other two are played by the test.
  */
 export function clusterWithLog(
   terms: readonly Term[],
@@ -120,7 +120,9 @@ export function clusterWithLog(
   return cluster;
 }
 
-/** Makes a replica's log: entries of these terms behind index 1, given by leader 2 (or 3) of `term`. */
+/**
+ * Makes a replica's log: entries of these terms behind index 1, given by leader 2 (or 3) of `term`.
+ */
 export function giveLog(
   cluster: CoreCluster,
   id: ReplicaId,

@@ -1,6 +1,6 @@
-// The safety rules over a whole cluster (Figure 3 of the paper), checked while it runs: election safety, leader
-// append-only, log matching, leader completeness, state machine safety, commit monotonicity; and that no promise
-// leaves a replica before its disk holds what it promises.
+// The safety rules over a whole cluster (Figure 3 of the paper), checked while it runs: election
+// safety, leader append-only, log matching, leader completeness, state machine safety, commit
+// monotonicity; and that no promise leaves a replica before its disk holds what it promises.
 
 import { assert, must } from '../../src/base/assert.ts';
 import { lastTerm, termAt } from '../../src/raft/log.ts';

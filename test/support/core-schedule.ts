@@ -1,6 +1,6 @@
-// One random schedule over a cluster of cores, drawn from a seed: what happens to messages, disks, processes and the
-// membership. The safety rules are checked by the cluster at every step; here are the reads' rule and the end, when
-// everything is healed and the group must go on.
+// One random schedule over a cluster of cores, drawn from a seed: what happens to messages, disks,
+// processes and the membership. The safety rules are checked by the cluster at every step; here are
+// the reads' rule and the end, when everything is healed and the group must go on.
 
 import { assert, must } from '../../src/base/assert.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
@@ -64,7 +64,9 @@ export interface ScheduleResult {
 interface Run {
   readonly cluster: CoreCluster;
   readonly random: Random;
-  /** Clocks go equally fast, as lease reads demand: everybody ticks once before anybody ticks twice. */
+  /**
+   * Clocks go equally fast, as lease reads demand: everybody ticks once before anybody ticks twice.
+   */
   readonly isLockstep: boolean;
   readonly isAsync: boolean;
   readonly canChangeMembers: boolean;
@@ -129,7 +131,8 @@ function openRun(options: ScheduleOptions): Run {
     cluster,
     random,
     isLockstep: reads === 'lease',
-    // Without both, a replica with old members and a high term may stay unheard (see `handleOlderTerm`).
+    // Without both, a replica with old members and a high term may stay unheard (see
+    // `handleOlderTerm`).
     canChangeMembers: checkQuorum || preVote,
     isAsync: asyncStorageWrites,
     nextText: 1,
@@ -180,8 +183,8 @@ const menu: readonly (readonly [number, (run: Run) => void])[] = [
 ];
 
 /**
- * Every schedule has its own temper: some things never happen in it and others often, because many faults hide each
- * other when all of them happen all the time.
+ * Every schedule has its own temper: some things never happen in it and others often, because many
+ * faults hide each other when all of them happen all the time.
  */
 function drawWeights(random: Random): number[] {
   return menu.map(

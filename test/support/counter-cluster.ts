@@ -1,5 +1,5 @@
-// A cluster whose partitions count how often each key was written, and can be split and merged. A write that is lost, applied
-// twice or left in the wrong partition shows in the counts.
+// A cluster whose partitions count how often each key was written, and can be split and merged. A
+// write that is lost, applied twice or left in the wrong partition shows in the counts.
 
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
@@ -64,9 +64,15 @@ export interface CounterCluster extends NodeCluster {
   machine(nodeId: string, partitionId: number): Counters;
   /** Adds one to every key, through this node. */
   countAll(nodeId: string): Promise<void>;
-  /** Writes all keys over and over, through these nodes. The result ends that, and gives the codes of failed writes. */
+  /**
+   * Writes all keys over and over, through these nodes. The result ends that, and gives the codes
+   * of failed writes.
+   */
   beginCounting(nodeIds: readonly string[]): () => Promise<string[]>;
-  /** Lets all changes end, then checks that each replica has exactly the acknowledged counts of its own keys. */
+  /**
+   * Lets all changes end, then checks that each replica has exactly the acknowledged counts of its
+   * own keys.
+   */
   check(settlingMs?: number): Promise<void>;
 }
 

@@ -1,6 +1,6 @@
-// Disks that are full, fail or are slow, below real processes: a small file system in memory, and `strace`, which makes
-// system calls fail or wait. Both need rights that not every machine gives; then a test is skipped and says why, unless
-// KOMMANDER_DISK_FAULTS=required asks for it to fail.
+// Disks that are full, fail or are slow, below real processes: a small file system in memory, and
+// `strace`, which makes system calls fail or wait. Both need rights that not every machine gives;
+// then a test is skipped and says why, unless KOMMANDER_DISK_FAULTS=required asks for it to fail.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
@@ -70,7 +70,10 @@ export function traceSyncs(
   return trace(t, pid, flags);
 }
 
-/** Writes at a position in a file fail as if the quota of the process were used up, until the tracer lets go. */
+/**
+ * Writes at a position in a file fail as if the quota of the process were used up, until the tracer
+ * lets go.
+ */
 export function exhaustQuota(t: TestContext, pid: number | undefined): Promise<Tracer | undefined> {
   return trace(t, pid, ['-e', 'trace=pwrite64', '-e', 'inject=pwrite64:error=EDQUOT']);
 }

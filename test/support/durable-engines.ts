@@ -1,4 +1,5 @@
-// The log stores that keep what they were told, as tests with real processes go through them. A new engine joins here.
+// The log stores that keep what they were told, as tests with real processes go through them. A new
+// engine joins here.
 
 import type { Wal } from '../../src/ports/wal.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';

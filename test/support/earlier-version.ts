@@ -1,4 +1,5 @@
-// A node of an earlier version, as its peers see it: it does not know one of the library's own types.
+// A node of an earlier version, as its peers see it: it does not know one of the library's own
+// types.
 
 import { must } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
@@ -50,7 +51,10 @@ export function withoutMap(transport: Transport): Transport {
   return altered(transport, { mapVersion: undefined }, 2);
 }
 
-/** Gossips as releases do that have no sessions. It answers as this release, like a node that is downgraded after its admission. */
+/**
+ * Gossips as releases do that have no sessions. It answers as this release, like a node that is
+ * downgraded after its admission.
+ */
 export function withoutLevel(transport: Transport): Transport {
   return altered(transport, { level: undefined, clusterLevel: undefined });
 }

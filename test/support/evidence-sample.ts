@@ -1,11 +1,14 @@
-// Evidence that is made by hand, so that the form of its file is a fixed text: a follower takes entries, and then a
-// message that it cannot obey.
+// Evidence that is made by hand, so that the form of its file is a fixed text: a follower takes
+// entries, and then a message that it cannot obey.
 
 import type { CrashReport } from '../../src/node/replica/crash-reports/crash-report-file.ts';
 import type { CoreState } from '../../src/raft/core-state.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
 
-/** A bundle that is made by hand: a follower that takes an entry and then a message that it cannot obey. */
+/**
+ * A bundle that is made by hand: a follower that takes an entry and then a message that it cannot
+ * obey.
+ */
 export const evidenceSample: CrashReport = {
   ...{ libraryVersion: '0.1.0', clusterId: 'f00d', nodeId: 'b', incarnation: 3, partitionId: 7 },
   replicaIds: { a: 1, b: 2 },

@@ -1,5 +1,6 @@
-// A member of a cluster of nodes that a test plays itself: it takes the place of a real node, says what it is told to
-// say, and keeps what it hears, with the time. For votes and answers that real nodes give only by rare accidents.
+// A member of a cluster of nodes that a test plays itself: it takes the place of a real node, says
+// what it is told to say, and keeps what it hears, with the time. For votes and answers that real
+// nodes give only by rare accidents.
 
 import type { FrameItem, NodeId, Transport } from '../../src/ports/transport.ts';
 import type { PeerMessage, ReplicaId } from '../../src/raft/types.ts';

@@ -1,5 +1,6 @@
-// A process with one node and a typed machine, for a test that gives it a small heap. It prints what it has met, as JSON.
-// Arguments: the step (`fill` or `start`), the data directory, and `worker` for a node in a thread of its own.
+// A process with one node and a typed machine, for a test that gives it a small heap. It prints
+// what it has met, as JSON. Arguments: the step (`fill` or `start`), the data directory, and
+// `worker` for a node in a thread of its own.
 
 import process from 'node:process';
 import { dynamicDiscovery } from '../../src/discovery/dynamic.ts';

@@ -1,5 +1,5 @@
-// Stands between two nodes, understands just enough of gRPC to write down every message that passes, and can break the
-// connections. It changes nothing of what it passes on.
+// Stands between two nodes, understands just enough of gRPC to write down every message that
+// passes, and can break the connections. It changes nothing of what it passes on.
 
 import { once } from 'node:events';
 import {

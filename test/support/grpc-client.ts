@@ -1,4 +1,5 @@
-// A client as any program would make it: grpc-js, which knows nothing but the published .proto files.
+// A client as any program would make it: grpc-js, which knows nothing but the published .proto
+// files.
 
 import path from 'node:path';
 import * as grpc from '@grpc/grpc-js';
@@ -91,7 +92,10 @@ export async function callFailure(call: Promise<unknown>): Promise<{
   throw new Error('the call succeeded');
 }
 
-/** Calls again while the answer says that nothing was done and that it may work later: on a busy machine leaders change. */
+/**
+ * Calls again while the answer says that nothing was done and that it may work later: on a busy
+ * machine leaders change.
+ */
 export async function callUntilTaken(
   client: PlainClient,
   method: string,

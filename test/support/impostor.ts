@@ -1,4 +1,5 @@
-// A transport in the place of a closed node that says what no node says: how tests break a rule of a core.
+// A transport in the place of a closed node that says what no node says: how tests break a rule of
+// a core.
 
 import type { NodeId } from '../../src/ports/transport.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';

@@ -1,5 +1,6 @@
-// A state machine that forgets nothing: it keeps every entry that it was given and checks by itself that they come in
-// order and once. Its snapshot is the whole list, so that replicas can be compared over crashes, restarts and snapshots.
+// A state machine that forgets nothing: it keeps every entry that it was given and checks by itself
+// that they come in order and once. Its snapshot is the whole list, so that replicas can be
+// compared over crashes, restarts and snapshots.
 
 import { assert } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';

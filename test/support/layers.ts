@@ -1,5 +1,5 @@
-// The layers of one node, built as at a start, for the tests of their parts. Nothing runs: there is no timer, the virtual
-// clock stands still, and the frames that the node sends are only collected.
+// The layers of one node, built as at a start, for the tests of their parts. Nothing runs: there is
+// no timer, the virtual clock stands still, and the frames that the node sends are only collected.
 
 import { must } from '../../src/base/assert.ts';
 import { ownGeneration } from '../../src/base/release.ts';
@@ -24,7 +24,9 @@ export interface Layers {
   readonly observed: ObservedEvent[];
 }
 
-/** A running node: by default "a" of the members a, b and c, which have the replica ids 1, 2 and 3. */
+/**
+ * A running node: by default "a" of the members a, b and c, which have the replica ids 1, 2 and 3.
+ */
 export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers> {
   const sent: Layers['sent'] = [];
   const observed: ObservedEvent[] = [];

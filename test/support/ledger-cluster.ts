@@ -1,4 +1,5 @@
-// What the tests of sessions and tickets share: each kind of state machine, and answers that get lost.
+// What the tests of sessions and tickets share: each kind of state machine, and answers that get
+// lost.
 
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
@@ -17,7 +18,10 @@ export async function ledCluster(
   return cluster;
 }
 
-/** Journals that outlive their nodes. @param lag entries at the end that a store does not call durable yet */
+/**
+ * Journals that outlive their nodes.
+ * @param lag entries at the end that a store does not call durable yet
+ */
 export function ownStores(lag = 0): (nodeId: string) => StateMachine {
   const stores = new Map<string, Journal>();
   return (nodeId) => {

@@ -1,5 +1,6 @@
-// A name server for machines that are network namespaces: dnsmasq on the first of them, and for each a `resolv.conf` of
-// its own, which `ip netns exec` puts over the system's. This machine's own names stay as they are.
+// A name server for machines that are network namespaces: dnsmasq on the first of them, and for
+// each a `resolv.conf` of its own, which `ip netns exec` puts over the system's. This machine's own
+// names stay as they are.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -12,7 +13,10 @@ import { eventually } from '../server/support.ts';
 import type { Namespace } from './network-namespaces.ts';
 
 export interface NameServer {
-  /** The name has these addresses from now on. Returns them in the order in which the first machine prefers them. */
+  /**
+   * The name has these addresses from now on. Returns them in the order in which the first machine
+   * prefers them.
+   */
   setAddresses(host: string, addresses: readonly string[]): Promise<readonly string[]>;
 }
 

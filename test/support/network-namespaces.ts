@@ -1,6 +1,7 @@
-// Machines with a network of their own, as far as the system can pretend: network namespaces that hang on bridges, without
-// a default route. And whether this machine carries multicast. Not every machine gives the rights; then a test is skipped
-// and says why, unless KOMMANDER_NETWORK_FAULTS=required asks for it to fail.
+// Machines with a network of their own, as far as the system can pretend: network namespaces that
+// hang on bridges, without a default route. And whether this machine carries multicast. Not every
+// machine gives the rights; then a test is skipped and says why, unless
+// KOMMANDER_NETWORK_FAULTS=required asks for it to fail.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -18,9 +19,14 @@ export interface Namespace {
   readonly ipv6: readonly string[];
   /** Pulls the plug of an interface, or puts it back. */
   setPlugged(network: number, isPlugged: boolean): void;
-  /** Takes an interface away and puts another one with its name and addresses there, faster than anybody looks. */
+  /**
+   * Takes an interface away and puts another one with its name and addresses there, faster than
+   * anybody looks.
+   */
   replaceInterface(network: number): void;
-  /** Runs a command there, without quotes in it, and returns what it prints. Throws when it fails. */
+  /**
+   * Runs a command there, without quotes in it, and returns what it prints. Throws when it fails.
+   */
   run(command: string): string;
 }
 
@@ -34,7 +40,9 @@ export interface NetworkWish {
   readonly programs?: readonly string[];
 }
 
-/** Machines on one network or several, for the time of the test; undefined when the test is skipped. */
+/**
+ * Machines on one network or several, for the time of the test; undefined when the test is skipped.
+ */
 export function networkNamespaces(
   t: TestContext,
   { machines, networks = 1, programs = [] }: NetworkWish,
@@ -99,7 +107,10 @@ export function networkNamespaces(
   });
 }
 
-/** The `--discovery` of nodes that find each other on the loopback interface; undefined when the test is skipped. */
+/**
+ * The `--discovery` of nodes that find each other on the loopback interface; undefined when the
+ * test is skipped.
+ */
 export async function multicastOf(t: TestContext): Promise<string | undefined> {
   try {
     return await loopbackMulticast();

@@ -1,6 +1,7 @@
-// A cluster of real nodes under one virtual clock: real host, real core, the network and the disks in memory. Nothing
-// moves until a test lets time pass, so that a seed repeats a run exactly and hours take milliseconds. Nodes crash, stand
-// still and come back; links break; disks are slow, fail, or forget what was not synced.
+// A cluster of real nodes under one virtual clock: real host, real core, the network and the disks
+// in memory. Nothing moves until a test lets time pass, so that a seed repeats a run exactly and
+// hours take milliseconds. Nodes crash, stand still and come back; links break; disks are slow,
+// fail, or forget what was not synced.
 
 import { assert, must } from '../../src/base/assert.ts';
 import { utf8Bytes } from '../../src/base/bytes.ts';
@@ -24,13 +25,18 @@ import { type NodeDisk, nodeDisk } from './node-disk.ts';
 export interface NodeClusterOptions {
   /** 1 … 9 (default 3); they are called a, b, c, … */
   readonly nodes?: number;
-  /** How many of them are listed as first members (default: all). The others are opened with `join` or `bootstrapExpect`. */
+  /**
+   * How many of them are listed as first members (default: all). The others are opened with `join`
+   * or `bootstrapExpect`.
+   */
   readonly firstMembers?: number;
   readonly seed?: number;
   readonly partitions?: number;
   /** Settings of every node. */
   readonly settings?: Partial<NodeOptions>;
-  /** Default: a journal with snapshots. `undefined` as a result: partitions without a state machine. */
+  /**
+   * Default: a journal with snapshots. `undefined` as a result: partitions without a state machine.
+   */
   readonly machine?: ((nodeId: NodeId, partitionId: number) => StateMachine) | undefined;
 }
 

@@ -1,6 +1,6 @@
-// The disk of one node in a test: a log store in memory that outlives the node, with a switch for everything that a real
-// disk does to its users. A write that was not acknowledged is gone after a crash, and so is one that was not synced:
-// the disk keeps as little as its promise allows.
+// The disk of one node in a test: a log store in memory that outlives the node, with a switch for
+// everything that a real disk does to its users. A write that was not acknowledged is gone after a
+// crash, and so is one that was not synced: the disk keeps as little as its promise allows.
 
 import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
@@ -12,7 +12,9 @@ import { memoryWal } from '../../src/wal/memory.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 
 export interface NodeDisk {
-  /** The store as the next node sees it. A store that was handed out before does nothing any more. */
+  /**
+   * The store as the next node sees it. A store that was handed out before does nothing any more.
+   */
   attach(clock: Clock): Wal;
   /** The process is gone: what was not synced is lost. */
   crash(): Promise<void>;

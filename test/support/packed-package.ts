@@ -1,6 +1,6 @@
-// The package as its users get it: the files that npm would pack, in an empty project outside of this repository, with the
-// packages that it names and no others. Installed by hand, which takes a moment and no registry; `npm run test:package`
-// has npm do it.
+// The package as its users get it: the files that npm would pack, in an empty project outside of
+// this repository, with the packages that it names and no others. Installed by hand, which takes a
+// moment and no registry; `npm run test:package` has npm do it.
 
 import { execFile } from 'node:child_process';
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';

@@ -1,4 +1,5 @@
-// The documentation as tests take it: its pages, their fenced code, and a place where that runs as a user's does.
+// The documentation as tests take it: its pages, their fenced code, and a place where that runs as
+// a user's does.
 
 import { type ChildProcess, execFile, spawnSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
@@ -38,7 +39,10 @@ export interface Program {
   output: string;
 }
 
-/** The fences marked `run` are one program, in their order, until one marked `run new` begins the next. */
+/**
+ * The fences marked `run` are one program, in their order, until one marked `run new` begins the
+ * next.
+ */
 export function programsOf(fences: readonly Fence[]): Program[] {
   const programs: Program[] = [];
   for (const fence of fences) {

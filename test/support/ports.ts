@@ -1,6 +1,6 @@
-// Ports for servers of a test. They lie below those that the system gives to connections, which a test of another
-// process could get between the moment a port is found free and the moment the server takes it; and every process looks
-// in a range of its own.
+// Ports for servers of a test. They lie below those that the system gives to connections, which a
+// test of another process could get between the moment a port is found free and the moment the
+// server takes it; and every process looks in a range of its own.
 
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';

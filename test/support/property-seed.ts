@@ -1,5 +1,6 @@
-// Property tests draw from the seed of the run, so that a run of the tests is repeated by running them again. A failing
-// property prints its seed and path. Loaded by `scripts/test.mjs` with --import.
+// Property tests draw from the seed of the run, so that a run of the tests is repeated by running
+// them again. A failing property prints its seed and path. Loaded by `scripts/test.mjs` with
+// --import.
 
 import fc from 'fast-check';
 import { testSeed } from './test-size.ts';

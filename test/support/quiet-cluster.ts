@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { electionMs, type NodeCluster } from './node-cluster.ts';
 
-/** The application's partitions for which messages arrive in the next `ms`. It replaces the network's filter. */
+/**
+ * The application's partitions for which messages arrive in the next `ms`. It replaces the
+ * network's filter.
+ */
 export async function talking(
   cluster: NodeCluster,
   ms: number = 3 * electionMs,
@@ -19,7 +22,10 @@ export async function talking(
   return [...ids].sort((a, b) => a - b);
 }
 
-/** Without any call, these nodes agree on a leader among them for every partition, and all partitions fall silent. */
+/**
+ * Without any call, these nodes agree on a leader among them for every partition, and all
+ * partitions fall silent.
+ */
 export async function assertSettles(cluster: NodeCluster, names = 'abc'): Promise<void> {
   await cluster.run(7 * electionMs);
   assert.deepEqual(await talking(cluster), []);

@@ -1,4 +1,5 @@
-// Recovers a cluster in memory from the disks of another one, with the code that `kommander recover` uses.
+// Recovers a cluster in memory from the disks of another one, with the code that
+// `kommander recover` uses.
 
 import assert from 'node:assert/strict';
 import { prepareRecovery, type Recovery } from '../../src/offline/recovery/recovery.ts';

@@ -1,4 +1,5 @@
-// Operations on a register, written short: who, what, from when to when. Without an end the outcome is unknown.
+// Operations on a register, written short: who, what, from when to when. Without an end the outcome
+// is unknown.
 
 import type { HistoryOperation } from '../../src/testing/linearizability/history.ts';
 import type {

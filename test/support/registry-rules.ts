@@ -1,5 +1,6 @@
-// What every registry that nodes announce themselves in must do, tried with the server itself: one list of rules for
-// Redis, etcd and Consul. What needs no server is in `src/discovery/registry/registry.test.ts`.
+// What every registry that nodes announce themselves in must do, tried with the server itself: one
+// list of rules for Redis, etcd and Consul. What needs no server is in
+// `src/discovery/registry/registry.test.ts`.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -98,7 +99,9 @@ export async function complaintAbout(
   );
 }
 
-/** Does something with a node whose registry answers as `answerTo` says, by the path of the request. */
+/**
+ * Does something with a node whose registry answers as `answerTo` says, by the path of the request.
+ */
 export async function withStandIn<Result>(
   answerTo: (path: string) => { readonly status: number; readonly text: string },
   discoveryAt: (host: string) => Discovery,
@@ -125,7 +128,9 @@ export async function withStandIn<Result>(
 const ruleMsMax = 60_000;
 /** A life that is not over before a test is. */
 const longTtlMs = 60_000;
-/** What an entry has lived before it is renewed: more than the second that some registries count in. */
+/**
+ * What an entry has lived before it is renewed: more than the second that some registries count in.
+ */
 const spentMs = 1_500;
 /** The shortest life. */
 const shortTtlMs = 1_000;

@@ -1,5 +1,6 @@
-// Real servers of registries as child processes on loopback: found, started, waited for, and ended by their own id. Where
-// one is not installed, the tests that need it are skipped and say so; KOMMANDER_REGISTRIES=required makes that a failure.
+// Real servers of registries as child processes on loopback: found, started, waited for, and ended
+// by their own id. Where one is not installed, the tests that need it are skipped and say so;
+// KOMMANDER_REGISTRIES=required makes that a failure.
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -175,7 +176,9 @@ function accepts(port: number): Promise<boolean> {
   return promise.finally(() => socket.destroy());
 }
 
-/** Waits until `isSo`, with pauses that suit questions to a server; rejects if that takes too long. */
+/**
+ * Waits until `isSo`, with pauses that suit questions to a server; rejects if that takes too long.
+ */
 export async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
   await poll(isSo, 20);
 }

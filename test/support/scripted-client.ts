@@ -1,4 +1,5 @@
-// A client whose servers are a function of the test, and whose time passes only when everything waits.
+// A client whose servers are a function of the test, and whose time passes only when everything
+// waits.
 
 import type { TestContext } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';

@@ -1,5 +1,6 @@
-// What one member of a cluster got and said in one session, byte by byte, as a file: one JSON object per line, in the order
-// in which it happened. `scripts/record-session.ts` makes such files; tests play them to later versions of this program.
+// What one member of a cluster got and said in one session, byte by byte, as a file: one JSON
+// object per line, in the order in which it happened. `scripts/record-session.ts` makes such files;
+// tests play them to later versions of this program.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingHttpHeaders } from 'node:http2';
@@ -10,9 +11,15 @@ import { plainFrame } from '../../src/testing/contracts/transport/sample-frames.
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import type { Journal, JournalEntry } from './journal.ts';
 
-/** One step of the session. Bytes are hexadecimal, and those of whole gRPC messages without their prefix. */
+/**
+ * One step of the session. Bytes are hexadecimal, and those of whole gRPC messages without their
+ * prefix.
+ */
 export type RecordedStep =
-  /** The recorded member was opened. Its wall clock stood still, so that its requests get the same numbers again. */
+  /**
+   * The recorded member was opened. Its wall clock stood still, so that its requests get the same
+   * numbers again.
+   */
   | { readonly wallMs: number }
   /** `from` opened a stream, with this greeting. Streams are numbered from 1 on. */
   | {

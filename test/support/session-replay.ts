@@ -1,6 +1,7 @@
-// Plays a recorded session to a node of the present build: it takes the place of the recorded member, and its peers say
-// byte for byte what they said then. Nothing is timed: its clock stands still, and a step of the record waits until the
-// node has said what the recorded member had said by then.
+// Plays a recorded session to a node of the present build: it takes the place of the recorded
+// member, and its peers say byte for byte what they said then. Nothing is timed: its clock stands
+// still, and a step of the record waits until the node has said what the recorded member had said
+// by then.
 
 import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
@@ -245,7 +246,8 @@ class Replay {
       prefixed(bytes),
     );
     this.#framesPlayed += 1;
-    // The lanes are connections of their own: only one after the other arrives in the order of the record.
+    // The lanes are connections of their own: only one after the other arrives in the order of the
+    // record.
     await until(() => this.#transport.stats().framesReceived === this.#framesPlayed);
   }
 
@@ -264,7 +266,10 @@ class Replay {
   }
 }
 
-/** Whether the node has said at least what the member had: it may have put more into one message, or less. */
+/**
+ * Whether the node has said at least what the member had: it may have put more into one message, or
+ * less.
+ */
 function covers(said: FrameItem, recorded: FrameItem): boolean {
   if (said.kind === 'snapshotProgress' && recorded.kind === 'snapshotProgress')
     return said.receivedBytes >= recorded.receivedBytes;

@@ -1,4 +1,5 @@
-// Clusters whose snapshots a test watches: a machine whose state is as many pieces as it is told, and what of them is sent.
+// Clusters whose snapshots a test watches: a machine whose state is as many pieces as it is told,
+// and what of them is sent.
 
 import assert from 'node:assert/strict';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';

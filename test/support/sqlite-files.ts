@@ -1,4 +1,5 @@
-// What the tests of the SQLite engine share: stores in directories of their own, small logs, and hands on closed stores.
+// What the tests of the SQLite engine share: stores in directories of their own, small logs, and
+// hands on closed stores.
 
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';

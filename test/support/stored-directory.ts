@@ -1,4 +1,5 @@
-// Stores on a real disk for the tests of the tools: made, damaged and looked at behind the back of whoever uses them.
+// Stores on a real disk for the tests of the tools: made, damaged and looked at behind the back of
+// whoever uses them.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -26,7 +27,9 @@ export async function newDirectory(t: TestContext): Promise<string> {
   return path;
 }
 
-/** For the time of the test, `tmpdir()` is a directory in which no other test file makes anything. */
+/**
+ * For the time of the test, `tmpdir()` is a directory in which no other test file makes anything.
+ */
 export async function useOwnTemporaryDirectory(t: TestContext): Promise<void> {
   const before = process.env.TMPDIR;
   process.env.TMPDIR = await newDirectory(t);
@@ -72,7 +75,10 @@ export function batchOf(write: Partial<PartitionWrite>, sync = false): WalBatch 
   return { writes: [part], meta: new Map(), sync };
 }
 
-/** Takes away what only a node can write: to the tools random bytes are no genesis record, and say nothing of a state. */
+/**
+ * Takes away what only a node can write: to the tools random bytes are no genesis record, and say
+ * nothing of a state.
+ */
 export function withoutNodeWords(model: WalModel): readonly WalBatch[] {
   const meta = new Map(['genesis', 'incarnation'].map((name) => [name, undefined]));
   const bases = contentsOf(model)
@@ -104,7 +110,10 @@ export function openerOf(engine: string): (path: string) => Wal {
   return opener;
 }
 
-/** Three partitions: 1 with runs 1-5, 6-10, 11-15 and a base, 2 that begins at 7, 3 with hundreds of runs. */
+/**
+ * Three partitions: 1 with runs 1-5, 6-10, 11-15 and a base, 2 that begins at 7, 3 with hundreds of
+ * runs.
+ */
 export async function writeThreePartitions(wal: Wal): Promise<void> {
   const confState = membersOf([1, 2, 3]);
   const hardState = { term: 3, votedFor: 1, commitIndex: 12 };
@@ -129,7 +138,10 @@ export async function tamper(
   await handle.close();
 }
 
-/** The value under `key` of a closed store, with one bit flipped; negative positions count from the end. */
+/**
+ * The value under `key` of a closed store, with one bit flipped; negative positions count from the
+ * end.
+ */
 export async function flipped(
   path: string,
   key: Uint8Array,

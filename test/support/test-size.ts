@@ -1,5 +1,6 @@
-// How much the tests do, and from which seed. `npm test` is the quick run of every change; `npm run soak` runs the same files at
-// full size. Two variables decide, and are read here alone: KOMMANDER_TEST_SIZE=full and KOMMANDER_SEED=42.
+// How much the tests do, and from which seed. `npm test` is the quick run of every change;
+// `npm run soak` runs the same files at full size. Two variables decide, and are read here alone:
+// KOMMANDER_TEST_SIZE=full and KOMMANDER_SEED=42.
 
 import process from 'node:process';
 
@@ -13,7 +14,10 @@ export function sized<Value>(quick: Value, full: Value): Value {
   return isFullSize ? full : quick;
 }
 
-/** Seeds for that many random runs: 1, 2, 3 … in `npm test`, and at full size from the seed of the run on. */
+/**
+ * Seeds for that many random runs: 1, 2, 3 … in `npm test`, and at full size from the seed of the
+ * run on.
+ */
 export function seedsOf(quickCount: number, fullCount: number): readonly number[] {
   const first = isFullSize ? testSeed : 1;
   return Array.from({ length: sized(quickCount, fullCount) }, (_, at) => first + at);

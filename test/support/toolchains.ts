@@ -1,5 +1,5 @@
-// The bundlers, loaders and runtimes that users run the package with, and what each does with `test/fixtures/package-user.ts`.
-// `npm run test:package` downloads and tries them.
+// The bundlers, loaders and runtimes that users run the package with, and what each does with
+// `test/fixtures/package-user.ts`. `npm run test:package` downloads and tries them.
 
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { closeSync, cpSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// Waits in real time, with a bound. The time-out of a test does not stop its body: a wait without a bound would go on, and
-// keep the test's process and its servers alive.
+// Waits in real time, with a bound. The time-out of a test does not stop its body: a wait without a
+// bound would go on, and keep the test's process and its servers alive.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../src/time/system-clock.ts';

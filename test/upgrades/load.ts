@@ -1,4 +1,5 @@
-// Writes new keys through all nodes while they are replaced, and looks for every acknowledged one afterwards.
+// Writes new keys through all nodes while they are replaced, and looks for every acknowledged one
+// afterwards.
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,7 +23,10 @@ function contentOf(key: string): string {
   return key.padEnd(100, key);
 }
 
-/** Lets a log grow past several checkpoints while the state stays small, so that a node that is down will need a snapshot. */
+/**
+ * Lets a log grow past several checkpoints while the state stays small, so that a node that is down
+ * will need a snapshot.
+ */
 export async function fillLog(url: string): Promise<void> {
   for (let count = 0; count < 8; count++) {
     const response = await fetch(`${url}/v1/kv/filler`, {

@@ -1,5 +1,6 @@
-// The releases from which a cluster can be upgraded, taken from the history of the repository. Node.js runs their sources with
-// the installed packages: none of them names another version of a dependency.
+// The releases from which a cluster can be upgraded, taken from the history of the repository.
+// Node.js runs their sources with the installed packages: none of them names another version of a
+// dependency.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -15,7 +16,10 @@ export const releases: ReadonlyMap<string, number> = new Map([
 
 const root = join(import.meta.dirname, '../..');
 
-/** Copies a release, or without `commit` the present files, into `parent`. @returns the script of its command line */
+/**
+ * Copies a release, or without `commit` the present files, into `parent`.
+ * @returns the script of its command line
+ */
 export function checkOut(parent: string, commit?: string): string {
   const directory = join(parent, commit ?? 'present');
   mkdirSync(directory);

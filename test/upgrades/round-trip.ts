@@ -1,5 +1,6 @@
-// One cluster of three processes that uses all stored features of its release. Under load it is upgraded node by node,
-// downgraded, and upgraded again, as docs/operate/upgrade.md says. Then the cluster uses sessions, and a node of the earlier release joins it, if that release can join.
+// One cluster of three processes that uses all stored features of its release. Under load it is
+// upgraded node by node, downgraded, and upgraded again, as docs/operate/upgrade.md says. Then the
+// cluster uses sessions, and a node of the earlier release joins it, if that release can join.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -24,7 +25,10 @@ export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
   readonly generation: number;
   readonly engine: string;
   readonly transport: string;
-  /** The first upgrade is made with `--hold-generation`, and the writers ask for sessions all the time. */
+  /**
+   * The first upgrade is made with `--hold-generation`, and the writers ask for sessions all the
+   * time.
+   */
   readonly isHeld: boolean;
 }
 

@@ -1,4 +1,5 @@
-// `kommander wal` as a user types it: what is printed, exit codes, refusals, and that nothing is written where nothing may be.
+// `kommander wal` as a user types it: what is printed, exit codes, refusals, and that nothing is
+// written where nothing may be.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

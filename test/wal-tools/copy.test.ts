@@ -1,5 +1,5 @@
-// Filling a new store with what stands in another one: whatever the port can store arrives, and nothing of a damaged store
-// does; and what is not finished is no store.
+// Filling a new store with what stands in another one: whatever the port can store arrives, and
+// nothing of a damaged store does; and what is not finished is no store.
 
 import assert from 'node:assert/strict';
 import { readdir } from 'node:fs/promises';

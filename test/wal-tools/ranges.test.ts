@@ -1,4 +1,5 @@
-// `kommander wal` on the stores of nodes whose partitions were split, merged, removed and moved away.
+// `kommander wal` on the stores of nodes whose partitions were split, merged, removed and moved
+// away.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
-// Reading closed RocksDB stores around damaged places: nothing is written into them, every kind of damage is found with its place,
-// and what is behind a damaged place is read all the same.
+// Reading closed RocksDB stores around damaged places: nothing is written into them, every kind of
+// damage is found with its place, and what is behind a damaged place is read all the same.
 
 import assert from 'node:assert/strict';
 import { cp, readdir, rm, stat, truncate } from 'node:fs/promises';

@@ -1,5 +1,5 @@
-// What a repair may do and what it must refuse, decided from a survey alone. The rules and their proof are in
-// docs/internals/storage.md#repair.
+// What a repair may do and what it must refuse, decided from a survey alone. The rules and their
+// proof are in docs/internals/storage.md#repair.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,7 +15,9 @@ import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreDamage } from '../../src/wal/closed/store-reader.ts';
 import type { StoreSurvey, SurveyedPartition } from '../../src/wal/closed/store-survey.ts';
 
-/** Partition 1 with entries 1 … 100 of terms 2 and 5, of which 60 are committed as far as it knows. */
+/**
+ * Partition 1 with entries 1 … 100 of terms 2 and 5, of which 60 are committed as far as it knows.
+ */
 function surveyWith(
   damages: readonly Partial<StoreDamage>[],
   change: Partial<SurveyedPartition> = {},

@@ -1,5 +1,6 @@
-// `kommander wal repair` with a real cluster: a node whose stored log is damaged does not start, is repaired from its peers,
-// starts, and has the same data; and a repair that is not safe changes nothing.
+// `kommander wal repair` with a real cluster: a node whose stored log is damaged does not start, is
+// repaired from its peers, starts, and has the same data; and a repair that is not safe changes
+// nothing.
 
 import assert from 'node:assert/strict';
 import { cp, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -214,7 +215,8 @@ const damagedEngines = {
     remove: (path: string, partitionId: number, index: number): Promise<void> =>
       tamper(path, { key: runKey(partitionId, index), value: undefined }),
   },
-  // If a record of a segment is damaged or missing as a whole, its content is unknown: only payloads can be repaired.
+  // If a record of a segment is damaged or missing as a whole, its content is unknown: only
+  // payloads can be repaired.
   segment: { damage: flipPayload, damageHead: flipPayload, remove: flipPayload },
   sqlite: {
     damage: (path: string, partitionId: number, index: number): Promise<void> =>
@@ -226,7 +228,10 @@ const damagedEngines = {
   },
 } as const;
 
-/** Flips a bit in the last byte of the youngest run of a closed segment store that begins at `index`. */
+/**
+ * Flips a bit in the last byte of the youngest run of a closed segment store that begins at
+ * `index`.
+ */
 async function flipPayload(path: string, partitionId: number, index: number): Promise<void> {
   const names = (await readdir(path)).filter((name) => segmentNumberOf(name) !== undefined).sort();
   for (const name of names.reverse()) {

@@ -1,5 +1,5 @@
-// Reading closed segment stores around damaged places: everything is found, nothing is written, and no flipped bit passes for what
-// was written.
+// Reading closed segment stores around damaged places: everything is found, nothing is written, and
+// no flipped bit passes for what was written.
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -40,7 +40,10 @@ async function survey(path: string): Promise<StoreSurvey> {
   return surveyStore(reader.items(), { digest: true });
 }
 
-/** Random batches in segments so small that there are several, of which old ones were emptied and used again. */
+/**
+ * Random batches in segments so small that there are several, of which old ones were emptied and
+ * used again.
+ */
 async function fillRandom(path: string, seed: number): Promise<WalModel> {
   const random = seededRandom(seed);
   const model = emptyModel();
@@ -162,7 +165,8 @@ test('damaged payloads are reported with their entries and file, and everything 
 test('a record that is not whole, and a file that is missing, may have held anything', async (t) => {
   const path = await newDirectory(t);
   await fillRuns(path);
-  // 72 bytes before the first payload's text are the record's header, the run's and the first entry's kind and length.
+  // 72 bytes before the first payload's text are the record's header, the run's and the first
+  // entry's kind and length.
   const file = await flip(path, 'entry 51 ', -60);
   const one = await survey(path);
   assert.equal(one.damages[0]?.lost, 'anything');
@@ -236,7 +240,8 @@ test('records that were written over what is left of a footer are found', async 
   await wal.write(batchOf({ entries: entriesFrom(1, 1, 300) }, true));
   await wal.write(batchOf({ partitionId: 2, entries: entriesFrom(1, 1, 300) }, true));
   await wal.close();
-  // A power loss before the second batch was synced: of the footer only the last block was on the disk.
+  // A power loss before the second batch was synced: of the footer only the last block was on the
+  // disk.
   const [first = '', second = ''] = await segmentsOf(path);
   const bytes = await readFile(join(path, first));
   const { offset = 0, byteLength = 0 } = readTrailer(bytes.subarray(-trailerBytes), 1) ?? {};

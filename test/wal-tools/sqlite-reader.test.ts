@@ -1,5 +1,6 @@
-// Reading closed SQLite stores around damaged places: nothing is written into them, whether their node was closed or killed; every
-// kind of damage is found with its place; and no flipped bit passes for what was written.
+// Reading closed SQLite stores around damaged places: nothing is written into them, whether their
+// node was closed or killed; every kind of damage is found with its place; and no flipped bit
+// passes for what was written.
 
 import assert from 'node:assert/strict';
 import { cp, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
@@ -53,7 +54,9 @@ async function threePartitions(t: TestContext): Promise<string> {
   return path;
 }
 
-/** The files of a store that is open, with all that was written, as they are when its process dies. */
+/**
+ * The files of a store that is open, with all that was written, as they are when its process dies.
+ */
 async function killedStore(t: TestContext): Promise<string> {
   const directory = await newDirectory(t);
   const [open, killed] = [join(directory, 'open'), join(directory, 'killed')];

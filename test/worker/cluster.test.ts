@@ -1,4 +1,5 @@
-// One real cluster for all tests, since a thread is costly to start: a and b have the option `worker`, and c has not.
+// One real cluster for all tests, since a thread is costly to start: a and b have the option
+// `worker`, and c has not.
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';

@@ -1,4 +1,5 @@
-// A portable log store of a user's own. When its gate is shut, the next write blocks the thread, and then ends it.
+// A portable log store of a user's own. When its gate is shut, the next write blocks the thread,
+// and then ends it.
 
 import { portable, type Wal } from '../../src/index.ts';
 import { memoryWal } from '../../src/wal/memory.ts';

@@ -1,5 +1,5 @@
-// What the answer of a server means, and what its silence means. Whatever does not look like a node's answer may come from a proxy,
-// after the node has done what was asked.
+// What the answer of a server means, and what its silence means. Whatever does not look like a
+// node's answer may come from a proxy, after the node has done what was asked.
 
 import { tryWriteAscii, utf8Bytes } from '../../base/bytes.ts';
 import {
@@ -40,7 +40,9 @@ export function strangeAnswer(url: string, status: number): KommanderError {
   );
 }
 
-/** Codes with which the `fetch` of Node.js fails before it has sent anything. Browsers do not tell. */
+/**
+ * Codes with which the `fetch` of Node.js fails before it has sent anything. Browsers do not tell.
+ */
 const unsentCodes =
   /^(?:ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|_LEAF_/;
 

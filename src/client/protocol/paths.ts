@@ -6,7 +6,10 @@ export const pageKeys = 1_000;
 /** Undefined parameters are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>;
 
-/** Clients and proxies remove the parts `.` and `..` from a path, encoded or not, but never from a parameter. */
+/**
+ * Clients and proxies remove the parts `.` and `..` from a path, encoded or not, but never from a
+ * parameter.
+ */
 export function keyPath(key: string, parameters: Query): string {
   const isPathPart = key !== '' && !key.split('/').some((part) => part === '.' || part === '..');
   return isPathPart

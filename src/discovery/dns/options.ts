@@ -9,8 +9,9 @@ import { withoutClosingDot } from './search-names.ts';
 
 export interface DnsDiscoveryOptions {
   /**
-   * `_port._tcp.service.example` is looked up as SRV; any other name as A and AAAA, together with `port`. With the
-   * machine's own name servers its search domains apply too, unless the name ends with a dot.
+   * `_port._tcp.service.example` is looked up as SRV; any other name as A and AAAA, together with
+   * `port`. With the machine's own name servers its search domains apply too, unless the name ends
+   * with a dot.
    */
   readonly name: string;
   /**

@@ -1,5 +1,5 @@
-// Completes short host names with the search domains of `resolv.conf`, as the system's resolver does. The DNS functions
-// of Node.js do not.
+// Completes short host names with the search domains of `resolv.conf`, as the system's resolver
+// does. The DNS functions of Node.js do not.
 
 import { readFile } from 'node:fs/promises';
 import { errorCodeOf } from '../../base/thrown.ts';
@@ -29,8 +29,8 @@ export async function machineSearchRules(path = '/etc/resolv.conf'): Promise<Sea
 }
 
 /**
- * Reads `search`, `domain`, `options ndots` and `nameserver`: the last line of each counts, and comments begin with # or
- * ;.
+ * Reads `search`, `domain`, `options ndots` and `nameserver`: the last line of each counts, and
+ * comments begin with # or ;.
  */
 export function searchRulesOf(text: string): SearchRules {
   let domains: readonly string[] = [];

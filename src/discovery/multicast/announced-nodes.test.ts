@@ -117,7 +117,8 @@ test('a signed announcement that is played again is not believed: not again, not
   expire(table, nowAt(1_000 + expiryMs));
   assert.equal(heard(table, { atMs: 7_000, stampMs: 0 }), 'repeated');
   assert.equal(endpoints(table), '');
-  // When the table has forgotten the node, the time has passed in which anything of it would be believed.
+  // When the table has forgotten the node, the time has passed in which anything of it would be
+  // believed.
   const forgottenMs = 1_000 + expiryMs + 2 * replayWindowMs;
   expire(table, nowAt(forgottenMs - 1));
   assert.equal(table.nodes.size, 1);

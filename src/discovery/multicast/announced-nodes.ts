@@ -1,14 +1,20 @@
-// The table of announced nodes: which are present, which have expired, and which claim an id that another process has.
-// Time is an argument; `multicast.ts` sends and reports.
+// The table of announced nodes: which are present, which have expired, and which claim an id that
+// another process has. Time is an argument; `multicast.ts` sends and reports.
 
 import type { DiscoveredNode } from '../../ports/discovery.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { Announcement } from './announcement.ts';
 
-/** The highest number of nodes in the table, as in a cluster. It bounds the cost of forged announcements. */
+/**
+ * The highest number of nodes in the table, as in a cluster. It bounds the cost of forged
+ * announcements.
+ */
 export const announcedNodesMax = 1_024;
 
-/** The highest difference between our clock and the stamp of a signed announcement: an older one is a replay. */
+/**
+ * The highest difference between our clock and the stamp of a signed announcement: an older one is
+ * a replay.
+ */
 export const replayWindowMs = 30_000;
 
 /** A process that claims the id of another process. */
@@ -27,7 +33,10 @@ interface HeardNode {
   stamp: number;
   /** When it was last heard, on our monotonic clock. */
   heardMs: number;
-  /** The node has left or expired. Its row is kept for a while, so that its old announcements cannot be replayed. */
+  /**
+   * The node has left or expired. Its row is kept for a while, so that its old announcements cannot
+   * be replayed.
+   */
   isGone: boolean;
   rival: Rival | undefined;
 }
@@ -47,9 +56,9 @@ export interface Conflict {
 }
 
 /**
- * `changed`: the present nodes have changed. `same`: they have not. Rejected: `clock` (signed, and too far from our
- * time), `repeated` (old, or received twice), `tableFull`, and `taken` (the id belongs to another process that is
- * present).
+ * `changed`: the present nodes have changed. `same`: they have not. Rejected: `clock` (signed, and
+ * too far from our time), `repeated` (old, or received twice), `tableFull`, and `taken` (the id
+ * belongs to another process that is present).
  */
 export type Heard =
   | { readonly outcome: 'changed' | 'same' | 'clock' | 'repeated' | 'tableFull' }
@@ -92,7 +101,10 @@ export function hear(table: AnnouncedNodes, announcement: Announcement, now: Now
   return hearNew(table, announcement, now);
 }
 
-/** Marks silent nodes as gone, and removes them later. @returns whether the present nodes have changed */
+/**
+ * Marks silent nodes as gone, and removes them later.
+ * @returns whether the present nodes have changed
+ */
 export function expire(table: AnnouncedNodes, now: NowMs): boolean {
   // A stamp may be one window ahead of our time, and is accepted until it is one window behind.
   const forgetMs = table.expiryMs + (table.isSigned ? 2 * replayWindowMs : 0);
@@ -136,8 +148,9 @@ function hearAgain(known: HeardNode, announcement: Announcement, now: NowMs): He
 }
 
 /**
- * Most rivals are the same node, restarted after it was killed: such a node must wait until its previous start has expired. There
- * are two live processes only if each has announced itself after the other.
+ * Most rivals are the same node, restarted after it was killed: such a node must wait until its
+ * previous start has expired. There are two live processes only if each has announced itself after
+ * the other.
  */
 function hearRival(known: HeardNode, announcement: Announcement): Conflict | undefined {
   const { nodeId, startId, endpoint, stamp } = announcement;

@@ -1,4 +1,5 @@
-// Announcements as bytes: golden ones, and that nothing which comes from the network throws or is believed unsigned.
+// Announcements as bytes: golden ones, and that nothing which comes from the network throws or is
+// believed unsigned.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,9 +1,10 @@
-// The encoding of an announcement in multicast discovery: a node's id and endpoint, or that it leaves. Version 1:
+// The encoding of an announcement in multicast discovery: a node's id and endpoint, or that it
+// leaves. Version 1:
 //
 //   "KMDR" · version · kind · cluster · node id · start id · endpoint · stamp · [HMAC-SHA256 of all before, 32 bytes]
 //
-// Texts have a varint length in front; the stamp is 8 bytes. Any machine on the network can send datagrams, so the
-// decoder limits and checks everything, and never throws.
+// Texts have a varint length in front; the stamp is 8 bytes. Any machine on the network can send
+// datagrams, so the decoder limits and checks everything, and never throws.
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
@@ -17,7 +18,10 @@ export interface Announcement {
   /** Identifies this start of the process. */
   readonly startId: string;
   readonly endpoint: Endpoint;
-  /** The sender's wall clock in milliseconds, adjusted to increase with every announcement since its start. */
+  /**
+   * The sender's wall clock in milliseconds, adjusted to increase with every announcement since its
+   * start.
+   */
   readonly stamp: number;
 }
 
@@ -25,13 +29,17 @@ export interface Announcement {
 export interface AnnouncementGroup {
   /** 1 to 64 characters, as a node id. */
   readonly cluster: string;
-  /** The first one signs, and each is accepted. If empty, announcements are not signed, and signed ones are rejected. */
+  /**
+   * The first one signs, and each is accepted. If empty, announcements are not signed, and signed
+   * ones are rejected.
+   */
   readonly secrets: readonly string[];
 }
 
 /**
- * Why an announcement is rejected. `foreign`: it is from another program. `otherCluster`: it is for another cluster.
- * `signature`: it is not signed with one of our secrets, or signed although we have none.
+ * Why an announcement is rejected. `foreign`: it is from another program. `otherCluster`: it is for
+ * another cluster. `signature`: it is not signed with one of our secrets, or signed although we
+ * have none.
  */
 export type RefusedBytes = 'foreign' | 'version' | 'malformed' | 'otherCluster' | 'signature';
 
@@ -87,7 +95,8 @@ function readAnnouncement(
   const reader = new ByteReader(bytes, magic.byteLength);
   if (reader.uint8() !== formatVersion) return 'version';
   const kind = kinds[reader.uint8()];
-  // The cluster is checked before the signature: other clusters are harmless and have other secrets.
+  // The cluster is checked before the signature: other clusters are harmless and have other
+  // secrets.
   if (reader.text() !== cluster) return 'otherCluster';
   if (secrets.length > 0 && !isSigned(secrets, bytes, bodyEnd)) return 'signature';
   const nodeId = reader.text();

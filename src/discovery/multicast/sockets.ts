@@ -1,5 +1,6 @@
-// The sockets of multicast discovery: one receives on all interfaces, and one per interface sends. Every interface is
-// joined explicitly, because without a default route, as in a network namespace, the system does not find one.
+// The sockets of multicast discovery: one receives on all interfaces, and one per interface sends.
+// Every interface is joined explicitly, because without a default route, as in a network namespace,
+// the system does not find one.
 
 import { createSocket, type Socket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
@@ -17,7 +18,10 @@ export interface MulticastInterface {
 export interface MulticastSockets {
   /** Sends to the group on every interface. */
   send(bytes: Uint8Array): void;
-  /** Joins the group on new interfaces, and leaves missing ones. Does nothing while an earlier call is running. */
+  /**
+   * Joins the group on new interfaces, and leaves missing ones. Does nothing while an earlier call
+   * is running.
+   */
   refresh(interfaces: readonly MulticastInterface[]): void;
   /** Resolves when all datagrams are sent and the port is free. */
   close(): Promise<void>;
@@ -39,12 +43,16 @@ export interface MulticastSocketOptions {
 
 /** The highest number of interfaces used. */
 const interfacesMax = 64;
-/** Interfaces of containers and virtual machines: there can be many, and few of them reach another node. */
+/**
+ * Interfaces of containers and virtual machines: there can be many, and few of them reach another
+ * node.
+ */
 const virtualInterface =
   /^(?:veth|cali|cni|cilium|lxc|flannel|weave|docker|podman|br-|virbr|vnet|tap|vmnet|vboxnet)/;
 /**
- * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to the port receives
- * everything that any socket of the machine has joined. On other systems a socket receives only what it has joined itself.
+ * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to
+ * the port receives everything that any socket of the machine has joined. On other systems a socket
+ * receives only what it has joined itself.
  */
 const isHeardByAll = process.platform === 'linux';
 /** The highest number of datagrams per interface that wait to be sent; further ones are dropped. */
@@ -59,7 +67,8 @@ export interface InterfaceChoice {
 }
 
 /**
- * Chooses among the interfaces that are up. When there are too many, those of containers are omitted first.
+ * Chooses among the interfaces that are up. When there are too many, those of containers are
+ * omitted first.
  *
  * @param missing called for each named interface that does not exist
  */
@@ -252,8 +261,8 @@ async function join(
 }
 
 /**
- * Ends a membership of the receiving socket. A sending socket's membership ends with the socket. If the interface no
- * longer exists, neither does the membership.
+ * Ends a membership of the receiving socket. A sending socket's membership ends with the socket. If
+ * the interface no longer exists, neither does the membership.
  */
 function leave({ options, listener }: SocketsState, { address }: Speaker): void {
   if (isHeardByAll) return;

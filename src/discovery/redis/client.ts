@@ -1,5 +1,6 @@
-// The part of the optional package `redis` that is used. The package is loaded only when a discovery opens. Its types are
-// declared here, so that users of this library can compile without it.
+// The part of the optional package `redis` that is used. The package is loaded only when a
+// discovery opens. Its types are declared here, so that users of this library can compile without
+// it.
 
 import { KommanderError } from '../../base/errors.ts';
 

@@ -1,5 +1,6 @@
-// One connection to Redis for all requests: the choice of the server, the change to another one, and advice for errors.
-// In a Redis cluster it connects to the server that has our keys, which are all in one slot.
+// One connection to Redis for all requests: the choice of the server, the change to another one,
+// and advice for errors. In a Redis cluster it connects to the server that has our keys, which are
+// all in one slot.
 
 import { isIP } from 'node:net';
 import { passwordsOf } from '../registry/options.ts';
@@ -29,7 +30,10 @@ export interface RedisServers {
   readonly rights: string;
 }
 
-/** The highest number of connections for one request: keys can move, and other requests can change the server too. */
+/**
+ * The highest number of connections for one request: keys can move, and other requests can change
+ * the server too.
+ */
 const connectionsPerRequestMax = 5;
 
 interface Connection {
@@ -148,13 +152,19 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
   return made;
 }
 
-/** Closes a connection. If it is not established yet, waits until it is: otherwise the client would leak its socket. */
+/**
+ * Closes a connection. If it is not established yet, waits until it is: otherwise the client would
+ * leak its socket.
+ */
 function leaveConnection(connection: Connection): void {
   connection.isLeft = true;
   if (connection.isConnected && connection.client.isOpen) connection.client.destroy();
 }
 
-/** The server of a Redis cluster that has the keys: `MOVED slot host:port`, without a host when it is its own. */
+/**
+ * The server of a Redis cluster that has the keys: `MOVED slot host:port`, without a host when it
+ * is its own.
+ */
 function placeOfKeys(error: unknown, from: URL): URL | undefined {
   const [, host = '', port = ''] = /^MOVED \d+ ([^ ]*):(\d+)$/.exec(messageOf(error)) ?? [];
   if (port === '' || host === '?') return undefined;

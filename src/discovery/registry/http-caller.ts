@@ -1,5 +1,5 @@
-// JSON requests to a registry over HTTP. When one address fails or refuses, the next one is used. The length of answers
-// is limited, and the caller interprets them.
+// JSON requests to a registry over HTTP. When one address fails or refuses, the next one is used.
+// The length of answers is limited, and the caller interprets them.
 
 import * as http from 'node:http';
 import * as https from 'node:https';
@@ -20,7 +20,10 @@ export interface HttpCall<Result> {
   readonly signal: AbortSignal;
   /** Whether the status may be other than 200. */
   isAnswer?(answer: HttpAnswer): boolean;
-  /** The answer comes only when something happens, so a timeout does not mean that the address has failed. */
+  /**
+   * The answer comes only when something happens, so a timeout does not mean that the address has
+   * failed.
+   */
   readonly isWatch?: boolean;
   /** Whether enough was read: for answers that do not end by themselves. */
   isEnough?(text: string): boolean;

@@ -1,6 +1,6 @@
-// The nodes that are known from the answers of a registry. Entries are validated, and every id gets one endpoint.
-// Removals and repeated changes take effect only after a delay, so that a registry that lost its data, or an entry that
-// flaps, does not interrupt connections.
+// The nodes that are known from the answers of a registry. Entries are validated, and every id gets
+// one endpoint. Removals and repeated changes take effect only after a delay, so that a registry
+// that lost its data, or an entry that flaps, does not interrupt connections.
 
 import { must } from '../../base/assert.ts';
 import { isNodeId, nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
@@ -37,10 +37,11 @@ export interface AnswerOutcome {
 }
 
 /**
- * Updates the known nodes. A missing node is removed after `holdMs`. An endpoint that has changed can change again only
- * after `holdMs`.
+ * Updates the known nodes. A missing node is removed after `holdMs`. An endpoint that has changed
+ * can change again only after `holdMs`.
  *
- * @param answer the entries as they were read, not validated; of two with the same id the earlier one counts
+ * @param answer the entries as they were read, not validated; of two with the same id the earlier
+ *   one counts
  */
 export function takeAnswer(
   known: KnownNodes,

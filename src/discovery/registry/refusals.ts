@@ -1,5 +1,5 @@
-// Advice for errors that registries return, found by the text of the error. Failed connections have the same advice for
-// all registries. The caller retries in any case.
+// Advice for errors that registries return, found by the text of the error. Failed connections have
+// the same advice for all registries. The caller retries in any case.
 
 import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 
@@ -29,7 +29,10 @@ const connectionAdvice: readonly Advice[] = [
   ],
 ];
 
-/** Why a connection failed. When a name has several addresses, only the errors of the single addresses have the reason. */
+/**
+ * Why a connection failed. When a name has several addresses, only the errors of the single
+ * addresses have the reason.
+ */
 export function connectionProblem(error: unknown): string {
   const reason = reasonOf(error);
   const code = errorCodeOf(error) ?? '';

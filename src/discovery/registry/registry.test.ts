@@ -1,5 +1,5 @@
-// What all registries have in common, with a registry that does as it is told and a clock that is moved by hand: when it
-// is asked, what is believed, and that no failure of it ends anything.
+// What all registries have in common, with a registry that does as it is told and a clock that is
+// moved by hand: when it is asked, what is believed, and that no failure of it ends anything.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

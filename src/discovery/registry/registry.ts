@@ -1,7 +1,7 @@
-// Discovery through a registry that all nodes can reach. Each node announces itself there, renews its entry, and reads
-// the entries of the others. This file handles timing, validation and failures for all registries; an adapter
-// (`redis.ts`, `etcd.ts`, `consul.ts`, `dns.ts`) only makes the requests. When a registry fails, the known nodes stay
-// known, and requests are retried.
+// Discovery through a registry that all nodes can reach. Each node announces itself there, renews
+// its entry, and reads the entries of the others. This file handles timing, validation and failures
+// for all registries; an adapter (`redis.ts`, `etcd.ts`, `consul.ts`, `dns.ts`) only makes the
+// requests. When a registry fails, the known nodes stay known, and requests are retried.
 
 import { assert } from '../../base/assert.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
@@ -12,7 +12,10 @@ import { checkOwnEndpoint } from '../own-endpoint.ts';
 import { type AnswerOutcome, entriesMax, type KnownNodes, takeAnswer } from './known-nodes.ts';
 import type { RegistrySettings } from './options.ts';
 
-/** The requests to one registry. Every call ends when its signal is aborted, and is retried when it rejects. */
+/**
+ * The requests to one registry. Every call ends when its signal is aborted, and is retried when it
+ * rejects.
+ */
 export interface Registry {
   /** Its kind and address, for messages; without secrets. */
   readonly name: string;
@@ -26,7 +29,10 @@ export interface Registry {
   list(signal: AbortSignal): Promise<readonly DiscoveredNode[]>;
   /** Why the last answer may lack existing entries; undefined when it is complete. */
   whyIncomplete?(): string | undefined;
-  /** Resolves when the entries may have changed since the last `list`. Undefined: `list` is called every `pauseMs`. */
+  /**
+   * Resolves when the entries may have changed since the last `list`. Undefined: `list` is called
+   * every `pauseMs`.
+   */
   awaitChange?(signal: AbortSignal): Promise<void>;
   /** Closes the connections. Pending calls reject. */
   close(): void;
@@ -66,7 +72,10 @@ export interface RegistryRules {
 
 /** Renewals within the lifetime of an entry, so that one or two may fail. */
 const renewalsPerTtl = 3;
-/** The first pause after a failure. The pause doubles with every further failure, up to the renewal interval. */
+/**
+ * The first pause after a failure. The pause doubles with every further failure, up to the renewal
+ * interval.
+ */
 const backoffMsMin = 100;
 /** The highest number of different failures that are reported before a call succeeds again. */
 const failureReasonsMax = 8;
@@ -172,7 +181,10 @@ function noFailures(): Failures {
   return { count: 0, reasons: new Set() };
 }
 
-/** Derives the seed from the node's name, so that nodes that start together do not send their requests in step. */
+/**
+ * Derives the seed from the node's name, so that nodes that start together do not send their
+ * requests in step.
+ */
 function seedOf(text: string): number {
   let seed = 0;
   for (const character of text) seed = (Math.imul(seed, 31) + (character.codePointAt(0) ?? 0)) | 0;
@@ -360,7 +372,10 @@ function requested<Result>(
   return bounded(open, { timeoutMs, ending: open.ending.signal }, call);
 }
 
-/** Makes a call that ends in time, whatever the registry does. A call that timed out may still take effect. */
+/**
+ * Makes a call that ends in time, whatever the registry does. A call that timed out may still take
+ * effect.
+ */
 async function bounded<Result>(
   { context, registry }: OpenRegistry,
   limits: {

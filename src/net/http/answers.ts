@@ -1,4 +1,5 @@
-// Answers of an API as data, and how they are sent. Every failure has the JSON form of src/base/http-errors.ts.
+// Answers of an API as data, and how they are sent. Every failure has the JSON form of
+// src/base/http-errors.ts.
 
 import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
@@ -47,10 +48,11 @@ export function errorAnswer(error: KommanderError): WholeAnswer {
 }
 
 /**
- * Sends an answer. A client that takes nothing for `stalledMs` is disconnected: it would hold its connection and the source of
- * a stream.
+ * Sends an answer. A client that takes nothing for `stalledMs` is disconnected: it would hold its
+ * connection and the source of a stream.
  *
- * @throws what a stream throws before it has ended; the connection is closed then, so that the answer is not taken for whole
+ * @throws what a stream throws before it has ended; the connection is closed then, so that the
+ *   answer is not taken for whole
  */
 export async function sendAnswer(
   request: HttpRequest,
@@ -83,8 +85,8 @@ export async function sendAnswer(
 }
 
 /**
- * Closes only the sending half until the request has arrived (RFC 9112 §9.6). Node.js would close both, and a client that is
- * still sending would get a reset instead of the answer.
+ * Closes only the sending half until the request has arrived (RFC 9112 §9.6). Node.js would close
+ * both, and a client that is still sending would get a reset instead of the answer.
  */
 function endInStages(response: ServerResponse, body: string | Uint8Array): void {
   const { req: request } = response;

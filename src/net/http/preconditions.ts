@@ -1,5 +1,5 @@
-// Reads and evaluates `If-Match` and `If-None-Match` (RFC 9110 §13). Conditions on dates are ignored, as the standard demands
-// of resources without a date of modification.
+// Reads and evaluates `If-Match` and `If-None-Match` (RFC 9110 §13). Conditions on dates are
+// ignored, as the standard demands of resources without a date of modification.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import type { HttpRequest } from './request-body.ts';
@@ -32,7 +32,10 @@ export function parsePreconditions(headers: HttpRequest['headers']): Preconditio
   };
 }
 
-/** The first one that is false, in the order of §13.2.2. @param present undefined: the resource does not exist */
+/**
+ * The first one that is false, in the order of §13.2.2.
+ * @param present undefined: the resource does not exist
+ */
 export function falsePrecondition(
   { ifMatch, ifNoneMatch }: Preconditions,
   present: Representation | undefined,

@@ -1,7 +1,8 @@
-// Bodies of requests, read whole: over HTTP/1.1 and HTTP/2, for the HTTP API, the JSON routes and the RPC calls. The size of
-// one body and the bytes of all of them are bounded. The rest of a refused body is read and discarded up to a bound, so that
-// the client can read the answer. Pieces are copied as they arrive: kept as they are, pieces of one byte would take a hundred
-// times their size.
+// Bodies of requests, read whole: over HTTP/1.1 and HTTP/2, for the HTTP API, the JSON routes and
+// the RPC calls. The size of one body and the bytes of all of them are bounded. The rest of a
+// refused body is read and discarded up to a bound, so that the client can read the answer. Pieces
+// are copied as they arrive: kept as they are, pieces of one byte would take a hundred times their
+// size.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { constants, type Http2ServerRequest, type Http2ServerResponse } from 'node:http2';
@@ -21,14 +22,17 @@ export interface HeldBodies {
 
 export interface BodyLimits {
   readonly bytesMax: number;
-  /** Bytes that are read of a refused body before the connection is closed. Default: twice `bytesMax`. */
+  /**
+   * Bytes that are read of a refused body before the connection is closed. Default: twice
+   * `bytesMax`.
+   */
   readonly bytesDiscardedMax?: number;
   readonly held: HeldBodies;
 }
 
 /**
- * Reads a whole body. Its bytes count towards `held` as they arrive; the caller subtracts them when it has no more use for
- * them.
+ * Reads a whole body. Its bytes count towards `held` as they arrive; the caller subtracts them when
+ * it has no more use for them.
  *
  * @throws BODY_TOO_LARGE more than `bytesMax`
  * @throws QUEUE_FULL     other requests hold too many bytes; try again
@@ -96,13 +100,19 @@ export function hasBody(request: Pick<HttpRequest, 'headers'>): boolean {
   return statedBytes(request) > 0 || request.headers['transfer-encoding'] !== undefined;
 }
 
-/** Whether the end of this response would close a connection on which the body of its request is still arriving. */
+/**
+ * Whether the end of this response would close a connection on which the body of its request is
+ * still arriving.
+ */
 export function closesBeforeBody(response: HttpResponse): boolean {
   if ('stream' in response || response.req.complete || !hasBody(response.req)) return false;
   return !response.shouldKeepAlive || response.getHeader('connection') === 'close';
 }
 
-/** Reads and discards a body that nothing else reads. Closes the connection if it is longer than `bytesMax`. */
+/**
+ * Reads and discards a body that nothing else reads. Closes the connection if it is longer than
+ * `bytesMax`.
+ */
 export function discardBody(request: HttpRequest, bytesMax: number): void {
   let bytes = 0;
   request.on('data', (chunk: Uint8Array) => {

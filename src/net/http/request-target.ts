@@ -1,4 +1,5 @@
-// Reads the target of a request: its path and its query parameters. What is not valid becomes an error that names it.
+// Reads the target of a request: its path and its query parameters. What is not valid becomes an
+// error that names it.
 
 import { invalidArgument } from '../../base/errors.ts';
 
@@ -8,7 +9,9 @@ export interface RequestTarget {
   readonly query: URLSearchParams | undefined;
 }
 
-/** @throws INVALID_ARGUMENT the target is not a path of printable ASCII, or its query is not UTF-8 */
+/**
+ * @throws INVALID_ARGUMENT the target is not a path of printable ASCII, or its query is not UTF-8
+ */
 export function parseTarget(url: string | undefined): RequestTarget {
   const target = url ?? '';
   if (!/^\/[\x21-\x7e]*$/.test(target)) {
@@ -36,7 +39,8 @@ export function percentDecoded(text: string): string | undefined {
 }
 
 /**
- * The query's parameters. Each may be given once; unknown ones are refused, because one may be a misspelt condition.
+ * The query's parameters. Each may be given once; unknown ones are refused, because one may be a
+ * misspelt condition.
  *
  * @throws INVALID_ARGUMENT naming the parameter
  */

@@ -1,5 +1,6 @@
-// Takes requests of one API from their arrival to the end of their answer: authentication, route, body, answer, failure. It
-// bounds what they hold meanwhile, and ends the work for clients that are gone. What the routes do is in their tables.
+// Takes requests of one API from their arrival to the end of their answer: authentication, route,
+// body, answer, failure. It bounds what they hold meanwhile, and ends the work for clients that are
+// gone. What the routes do is in their tables.
 
 import type { Socket } from 'node:net';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -21,7 +22,10 @@ import { parseTarget } from './request-target.ts';
 import type { Router } from './router.ts';
 
 export interface RequestLimits {
-  /** Requests being worked on; one more is answered with QUEUE_FULL. The last eighth is not for the parts of requests. */
+  /**
+   * Requests being worked on; one more is answered with QUEUE_FULL. The last eighth is not for the
+   * parts of requests.
+   */
   readonly requestsMax: number;
   /** Bytes of request bodies held by requests being worked on; more is answered with QUEUE_FULL. */
   readonly bodyBytesHeldMax: number;
@@ -53,7 +57,10 @@ export interface RouteContext {
   readonly signal: AbortSignal;
   /** Checks the credentials again, for an answer that lasts long. */
   readonly authorize: () => void | Promise<void>;
-  /** Counts the parts of a request as requests. `end` follows every `begin`, also one that throws QUEUE_FULL. */
+  /**
+   * Counts the parts of a request as requests. `end` follows every `begin`, also one that throws
+   * QUEUE_FULL.
+   */
   readonly parts: { begin(): void; end(): void };
 }
 
@@ -62,7 +69,9 @@ export interface RouteServerOptions<Route> {
   readonly limits: RequestLimits;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Name of the event that reports an unexpected error: its client only hears that there was one. */
+  /**
+   * Name of the event that reports an unexpected error: its client only hears that there was one.
+   */
   readonly failureEvent: string;
   /** Throws what the caller is answered. Nothing else of the request was looked at before. */
   readonly authorize: (request: HttpRequest, readBody: ReadBody) => void | Promise<void>;
@@ -111,7 +120,9 @@ export class RouteServer<Route extends BoundedRoute> {
     return this.#open.keys();
   }
 
-  /** Whether a client waits on this connection for the answer to a complete request, or takes one. */
+  /**
+   * Whether a client waits on this connection for the answer to a complete request, or takes one.
+   */
   isAnswering(socket: Socket): boolean {
     return [...this.#open].some(
       ([response, request]) =>
@@ -131,7 +142,8 @@ export class RouteServer<Route extends BoundedRoute> {
   async take(request: HttpRequest, response: HttpResponse): Promise<void> {
     const clientGone = new AbortController();
     this.#open.set(response, request);
-    // Over HTTP/1.1 a request is closed as soon as it was read; its response is when the client is gone.
+    // Over HTTP/1.1 a request is closed as soon as it was read; its response is when the client is
+    // gone.
     response.once('close', () => {
       this.#open.delete(response);
       if (!response.writableFinished) clientGone.abort();
@@ -237,7 +249,10 @@ function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
   return aborted && (thrown === reason || (thrown instanceof Error && thrown.cause === reason));
 }
 
-/** Evaluates the preconditions of a request to a route without entity tags. @throws CONDITION_FAILED */
+/**
+ * Evaluates the preconditions of a request to a route without entity tags.
+ * @throws CONDITION_FAILED
+ */
 async function withoutTags(
   { method, headers }: RouteContext,
   answer: () => Answer | Promise<Answer>,
@@ -245,7 +260,8 @@ async function withoutTags(
   const preconditions = parsePreconditions(headers);
   if (preconditions === undefined) return await answer();
   const isRead = method === 'GET' || method === 'HEAD';
-  // Whoever sends `*` with an action or a batch means something else than its path, so neither form passes.
+  // Whoever sends `*` with an action or a batch means something else than its path, so neither form
+  // passes.
   const failed =
     falsePrecondition(preconditions, { etag: undefined }) ??
     (isRead ? undefined : falsePrecondition(preconditions, undefined));

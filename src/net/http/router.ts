@@ -1,10 +1,14 @@
-// Finds what answers a request by its method and path. Both APIs of a node are tables of routes: the HTTP API in
-// src/server/http/routes.ts, and the JSON routes of the node's own port in src/transport/calls/node-routes.ts.
+// Finds what answers a request by its method and path. Both APIs of a node are tables of routes:
+// the HTTP API in src/server/http/routes.ts, and the JSON routes of the node's own port in
+// src/transport/calls/node-routes.ts.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 
-/** Routes by request, such as `GET /v1/partitions/{partition}/log`. A path has one parameter at most. */
+/**
+ * Routes by request, such as `GET /v1/partitions/{partition}/log`. A path has one parameter at
+ * most.
+ */
 export type RouteTable<Route> = Readonly<Record<string, Route>>;
 
 export interface FoundRoute<Route> {

@@ -1,4 +1,5 @@
-// Which node a certificate belongs to: by its names, which the authority has signed, or by its key if keys are pinned.
+// Which node a certificate belongs to: by its names, which the authority has signed, or by its key
+// if keys are pinned.
 
 import { createHash, type X509Certificate } from 'node:crypto';
 import type { NodeId } from '../../ports/transport.ts';
@@ -54,8 +55,9 @@ export function ownerNames(
 }
 
 /**
- * `DNS:a`, `URI:…`, `IP Address:…`. Node.js separates names with commas, and quotes those that contain a comma or an unusual
- * character. No node has such a name, and a quoted one must not count as several.
+ * `DNS:a`, `URI:…`, `IP Address:…`. Node.js separates names with commas, and quotes those that
+ * contain a comma or an unusual character. No node has such a name, and a quoted one must not count
+ * as several.
  */
 function alternativeNames(certificate: X509Certificate): readonly string[] {
   const text = certificate.subjectAltName ?? '';

@@ -1,5 +1,5 @@
-// Reads and checks the files for TLS. Files that do not fit together are not used. Messages name files, but never show
-// their content.
+// Reads and checks the files for TLS. Files that do not fit together are not used. Messages name
+// files, but never show their content.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
@@ -15,7 +15,10 @@ export const tlsVersions = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' } as c
 /** Size limit of a file. The authorities of all browsers take a fifth of it. */
 const fileBytesMax = 1_048_576;
 
-/** A certificate may become valid this much later than now: clocks differ, and new certificates are used immediately. */
+/**
+ * A certificate may become valid this much later than now: clocks differ, and new certificates are
+ * used immediately.
+ */
 const clockSlackMs = 60_000;
 
 /** The content of files that fit together. */
@@ -36,7 +39,8 @@ export interface TlsContents {
  * Reads the files.
  *
  * @param nowMs wall clock time
- * @throws INVALID_OPTION a file cannot be read, is incomplete or does not fit the others, or the certificate has expired
+ * @throws INVALID_OPTION a file cannot be read, is incomplete or does not fit the others, or the
+ *   certificate has expired
  */
 export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<TlsContents> {
   const { certificateFile, keyFile, caFile } = files;
@@ -58,8 +62,8 @@ export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<T
 }
 
 /**
- * A value that changes when a file, or a link on the way to it, is written or replaced. It can stay the same after two
- * writes within one tick of the file system's clock.
+ * A value that changes when a file, or a link on the way to it, is written or replaced. It can stay
+ * the same after two writes within one tick of the file system's clock.
  *
  * @returns undefined if a file is missing
  */
@@ -98,7 +102,10 @@ async function textOf(option: FileOption, path: string): Promise<string> {
   }
 }
 
-/** All certificates of a file, at least one. OpenSSL would accept the complete ones of a file that is being written. */
+/**
+ * All certificates of a file, at least one. OpenSSL would accept the complete ones of a file that
+ * is being written.
+ */
 function certificatesOf(
   option: FileOption,
   path: string,

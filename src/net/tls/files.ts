@@ -9,8 +9,8 @@ export interface TlsFiles {
   /** Authorities for the certificates of other nodes and clients. Either this or `pins`. */
   readonly caFile?: string;
   /**
-   * Public keys of other nodes and clients by name, one or more each: `sha256/BASE64` of the SubjectPublicKeyInfo. The
-   * issuer and the expiry date of a certificate are then ignored.
+   * Public keys of other nodes and clients by name, one or more each: `sha256/BASE64` of the
+   * SubjectPublicKeyInfo. The issuer and the expiry date of a certificate are then ignored.
    */
   readonly pins?: Readonly<Record<string, string | readonly string[]>>;
 }

@@ -1,4 +1,5 @@
-// TLS between nodes over real sockets: which certificates are accepted, and what happens when files change.
+// TLS between nodes over real sockets: which certificates are accepted, and what happens when files
+// change.
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';

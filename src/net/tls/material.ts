@@ -1,6 +1,6 @@
-// The certificate, key and authorities of a node. The files are checked every second, and used once they have stopped
-// changing and fit together; until then the present ones stay in use. Open connections are not affected.
-// certificate-owner.ts decides which node a certificate belongs to.
+// The certificate, key and authorities of a node. The files are checked every second, and used once
+// they have stopped changing and fit together; until then the present ones stay in use. Open
+// connections are not affected. certificate-owner.ts decides which node a certificate belongs to.
 
 import { constants, X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from 'node:tls';
@@ -81,9 +81,10 @@ export class TlsMaterial {
   }
 
   /**
-   * For `createServer` of `node:tls`, `createSecureServer` of `node:http2`, and `setSecureContext` of both after a change.
-   * The handshake refuses callers whose certificate is not signed by the authority. With pinned keys it refuses nobody:
-   * call `callerProblem` before reading from a connection.
+   * For `createServer` of `node:tls`, `createSecureServer` of `node:http2`, and `setSecureContext`
+   * of both after a change. The handshake refuses callers whose certificate is not signed by the
+   * authority. With pinned keys it refuses nobody: call `callerProblem` before reading from a
+   * connection.
    */
   serverOptions(): TlsOptions {
     const { chain, key, authorities } = this.#contents;
@@ -97,16 +98,17 @@ export class TlsMaterial {
       requestCert: isMutual,
       rejectUnauthorized: isMutual && this.#pinned === undefined,
       handshakeTimeout: handshakeMsMax,
-      // A resumed session would keep using a certificate that may have been replaced because its key was stolen. Without
-      // tickets Node.js resumes only sessions that the caller stores.
+      // A resumed session would keep using a certificate that may have been replaced because its
+      // key was stolen. Without tickets Node.js resumes only sessions that the caller stores.
       secureOptions: constants.SSL_OP_NO_TICKET,
     };
   }
 
   /**
-   * For `connect` of `node:tls`, to node `peer`; the caller adds the address and `ALPNProtocols`. The handshake fails with
-   * `WRONG_CERTIFICATE` if another node answers. With pinned keys it does not fail: call `peerProblem` once connected,
-   * before sending. Without `peer` the certificate may be anybody's, but has to be valid.
+   * For `connect` of `node:tls`, to node `peer`; the caller adds the address and `ALPNProtocols`.
+   * The handshake fails with `WRONG_CERTIFICATE` if another node answers. With pinned keys it does
+   * not fail: call `peerProblem` once connected, before sending. Without `peer` the certificate may
+   * be anybody's, but has to be valid.
    */
   clientOptions(peer: NodeId | undefined): ConnectionOptions {
     return {
@@ -118,9 +120,9 @@ export class TlsMaterial {
   }
 
   /**
-   * Returns `WRONG_CERTIFICATE` if the other side of a connection is not node `nodeId`; undefined if its certificate
-   * belongs to that node, or if the other side is a caller without a certificate in mode `tls`. Without `nodeId` any valid
-   * certificate will do.
+   * Returns `WRONG_CERTIFICATE` if the other side of a connection is not node `nodeId`; undefined
+   * if its certificate belongs to that node, or if the other side is a caller without a certificate
+   * in mode `tls`. Without `nodeId` any valid certificate will do.
    */
   peerProblem(socket: TLSSocket, nodeId: NodeId | undefined): KommanderError | undefined {
     const certificate = shownBy(socket);
@@ -128,14 +130,18 @@ export class TlsMaterial {
     return this.#proofProblem(socket, certificate) ?? this.#ownerProblem(certificate, nodeId);
   }
 
-  /** Returns `WRONG_CERTIFICATE` if a caller has no valid certificate. Always undefined in mode `tls`. */
+  /**
+   * Returns `WRONG_CERTIFICATE` if a caller has no valid certificate. Always undefined in mode
+   * `tls`.
+   */
   callerProblem(socket: TLSSocket): KommanderError | undefined {
     if (this.#context.mode === 'tls') return undefined;
     return this.#proofProblem(socket, shownBy(socket));
   }
 
   /**
-   * Checks that the certificate is the node's own, since peers accept no other. From now on new files are checked too.
+   * Checks that the certificate is the node's own, since peers accept no other. From now on new
+   * files are checked too.
    *
    * @throws INVALID_OPTION
    */
@@ -160,7 +166,9 @@ export class TlsMaterial {
     return { file: this.#files.certificateFile, endsAtMs };
   }
 
-  /** Calls `listener` when other certificates are in use; servers then need `serverOptions` again. */
+  /**
+   * Calls `listener` when other certificates are in use; servers then need `serverOptions` again.
+   */
   onChange(listener: () => void): void {
     this.#listeners.add(listener);
   }
@@ -306,8 +314,8 @@ export class TlsMaterial {
 }
 
 /**
- * The other side's certificate. `getPeerX509Certificate` would be simpler, but on the calling side it returns each
- * certificate of the chain once: the second call returns the authority's.
+ * The other side's certificate. `getPeerX509Certificate` would be simpler, but on the calling side
+ * it returns each certificate of the chain once: the second call returns the authority's.
  */
 function shownBy(socket: TLSSocket): X509Certificate | undefined {
   // The result is empty without a certificate, and null when the socket is closed.

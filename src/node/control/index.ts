@@ -1,4 +1,5 @@
-// What `control` offers: forming and joining a cluster, changes of its members and partitions, and what the wiring drives.
+// What `control` offers: forming and joining a cluster, changes of its members and partitions, and
+// what the wiring drives.
 
 export { balanceMethods, tickBalance } from './balance/balancer.ts';
 export {

@@ -1,5 +1,5 @@
-// An operation is work on members or partitions that takes several requests. It has one deadline, from which the limits of its
-// requests and pauses follow.
+// An operation is work on members or partitions that takes several requests. It has one deadline,
+// from which the limits of its requests and pauses follow.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
@@ -20,13 +20,19 @@ import type { Control } from './state/context.ts';
 export interface Operation {
   readonly control: Control;
   readonly limits: WaitLimits;
-  /** False while the operation only asks partitions for their members. A timeout then says that nothing was changed. */
+  /**
+   * False while the operation only asks partitions for their members. A timeout then says that
+   * nothing was changed.
+   */
   readonly isChanging: boolean;
 }
 
 type Limited = Pick<Operation, 'control' | 'limits'>;
 
-/** Election timeouts after which an operation without a caller ends, so that the node can log the obstacle and begin again. */
+/**
+ * Election timeouts after which an operation without a caller ends, so that the node can log the
+ * obstacle and begin again.
+ */
 const backgroundElections = 10;
 
 /** An operation that the node begins by itself. */
@@ -53,7 +59,8 @@ function within(
 }
 
 /**
- * The message of an error that another attempt may not meet. That includes UNKNOWN_NODE: a leader may not have heard of a new node yet.
+ * The message of an error that another attempt may not meet. That includes UNKNOWN_NODE: a leader
+ * may not have heard of a new node yet.
  *
  * @throws any other error
  */
@@ -64,7 +71,8 @@ export function transientReason(error: unknown): string {
 }
 
 /**
- * Waits a tenth of an election timeout before the operation's next step. Unlike `backOff`, the pause neither grows nor ends at a new map.
+ * Waits a tenth of an election timeout before the operation's next step. Unlike `backOff`, the
+ * pause neither grows nor ends at a new map.
  *
  * @param reason what is missing, for the error when the time is over
  * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the time is over
@@ -135,7 +143,11 @@ export function isCallable({ settings, peers }: Control, nodeId: NodeId): boolea
   return nodeId === settings.nodeId || takesCalls(peers, nodeId);
 }
 
-/** Appends an entry of the library to a partition that this node leads, and waits until it is applied. @throws as a write */
+/**
+ * Appends an entry of the library to a partition that this node leads, and waits until it is
+ * applied.
+ * @throws as a write
+ */
 export function commitAsLeader(
   { replicas }: Control,
   partition: Partition,

@@ -1,4 +1,7 @@
-// Gives the cluster the members that a caller wants. A node is removed in three steps: the roster marks the node as leaving, so that no leader gives it a role any more; the partitions remove its replicas (`partition-steps.ts`); the roster drops the node, which then stops. Each step begins with what is true then, so the same call continues after any interruption.
+// Gives the cluster the members that a caller wants. A node is removed in three steps: the roster
+// marks the node as leaving, so that no leader gives it a role any more; the partitions remove its
+// replicas (`partition-steps.ts`); the roster drops the node, which then stops. Each step begins
+// with what is true then, so the same call continues after any interruption.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import {
@@ -38,7 +41,8 @@ export interface SetMembersCall extends WaitLimits {
 type Roles = ReadonlyMap<NodeId, WantedRole>;
 
 /**
- * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, MEMBERSHIP_REFUSED, NO_LEADER nothing was changed
+ * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, MEMBERSHIP_REFUSED, NO_LEADER nothing
+ *   was changed
  * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays
  */
 export async function setMembers(
@@ -111,13 +115,17 @@ async function awaitJoins(operation: Operation, roles: Roles): Promise<void> {
   }
 }
 
-/** Marks the nodes as leaving. Any role but `removed` takes back a removal that was not finished. @returns the new entries of `leaving` */
+/**
+ * Marks the nodes as leaving. Any role but `removed` takes back a removal that was not finished.
+ * @returns the new entries of `leaving`
+ */
 async function markLeaving(
   operation: Operation,
   roles: Roles,
   leaving: readonly RosterMember[],
 ): Promise<RosterMember[]> {
-  // Members are compared by number: another caller may remove a node meanwhile, and a new node may take its name.
+  // Members are compared by number: another caller may remove a node meanwhile, and a new node may
+  // take its name.
   const isLeaving = (member: RosterMember): boolean =>
     leaving.some(({ firstReplicaId }) => firstReplicaId === member.firstReplicaId);
   const isKept = ({ nodeId, phase }: RosterMember): boolean =>

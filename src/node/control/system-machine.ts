@@ -1,5 +1,6 @@
-// The state machine of partition 0: applies the entries that change the roster and the partition map. The first leader of
-// partition 0 proposes the genesis record, which makes both tables replicated state.
+// The state machine of partition 0: applies the entries that change the roster and the partition
+// map. The first leader of partition 0 proposes the genesis record, which makes both tables
+// replicated state.
 
 import { decode } from '../../base/codec.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -25,7 +26,10 @@ import { adoptReadmissions, adoptRoster } from './gossip/roster.ts';
 import { adoptMap } from './map/adoption.ts';
 import type { Control } from './state/context.ts';
 
-/** Applies an entry of the library that changes the roster or the map. @returns its result for the proposer */
+/**
+ * Applies an entry of the library that changes the roster or the map.
+ * @returns its result for the proposer
+ */
 export function applySystemEntry(
   control: Control,
   partition: Partition,
@@ -44,7 +48,8 @@ export function applySystemEntry(
     if (type === systemTypes.map)
       return applyMapCommand(control, partition, decode(mapCommandCodec, data));
   }
-  // A newer release may write types that this one does not know. Ignoring them would let the replicas diverge.
+  // A newer release may write types that this one does not know. Ignoring them would let the
+  // replicas diverge.
   if (type !== systemTypes.genesis) {
     throw new Error(
       `entry ${entry.index} has the unknown library type "${type}" (${payloadOf(entry).byteLength} bytes)`,
@@ -53,7 +58,10 @@ export function applySystemEntry(
   return undefined;
 }
 
-/** A restart builds every version of the map since the last checkpoint, which costs far more than the few bytes of a command. */
+/**
+ * A restart builds every version of the map since the last checkpoint, which costs far more than
+ * the few bytes of a command.
+ */
 const mapVersionsPerCheckpoint = 256;
 
 /** @returns the next map, or why the command was refused */
@@ -77,7 +85,8 @@ function applyMapCommand(
 
 function setSystem(control: Control, system: SystemState): void {
   control.system.state = system;
-  // An entry before the genesis entry changes the genesis record, which every node has. The genesis entry must not undo that.
+  // An entry before the genesis entry changes the genesis record, which every node has. The genesis
+  // entry must not undo that.
   control.system.isApplied = true;
   adoptRoster(control, system);
   adoptMap(control, system.map);
@@ -90,14 +99,15 @@ export function proposeGenesis(control: Control, partition: Partition): void {
   const data = encodeSystemState(control.cluster.genesis.record);
   const payload = new OutgoingPayload(typeBytes(systemTypes.genesis), data);
   payload.timestamp = control.time.hybrid.now();
-  // If a change of leader drops this entry, the first entry of the next leader triggers another attempt.
+  // If a change of leader drops this entry, the first entry of the next leader triggers another
+  // attempt.
   propose(partition.raft, layOutRun([payload]));
   markDirty(control.replicas, partition);
 }
 
 /**
- * The state machine of partition 0, which holds the system state. Application entries in partition 0 have no state
- * machine.
+ * The state machine of partition 0, which holds the system state. Application entries in partition
+ * 0 have no state machine.
  */
 export function systemMachine(control: Control): StateMachine {
   return {

@@ -1,5 +1,5 @@
-// Where the peers are called. Every node announces its endpoint with the time of its start, and passes on the announcements
-// of the others; the newest announcement counts.
+// Where the peers are called. Every node announces its endpoint with the time of its start, and
+// passes on the announcements of the others; the newest announcement counts.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Endpoint, MemberAddress, NodeId, Transport } from '../../ports/transport.ts';
@@ -28,7 +28,10 @@ export function connectPeer(
   peer.address ??= address;
 }
 
-/** Takes an endpoint that another node or the discovery has named. A malformed one is logged, since no caller could correct it. */
+/**
+ * Takes an endpoint that another node or the discovery has named. A malformed one is logged, since
+ * no caller could correct it.
+ */
 export function noteEndpoint(peers: Addressing, peer: NodeId, endpoint: Endpoint): void {
   if (peers.table.get(peer)?.endpoint === endpoint) return;
   try {
@@ -40,8 +43,8 @@ export function noteEndpoint(peers: Addressing, peer: NodeId, endpoint: Endpoint
 }
 
 /**
- * Takes an announcement, first-hand or passed on. What a peer says of itself counts whatever its time: the clock of a
- * readmitted node may be behind that of its lost directory.
+ * Takes an announcement, first-hand or passed on. What a peer says of itself counts whatever its
+ * time: the clock of a readmitted node may be behind that of its lost directory.
  *
  * @param from the sender; undefined for an announcement in the roster
  * @returns whether a member has moved, which other peers may not know yet

@@ -49,7 +49,11 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
 /** Room in a frame for the other fields of a response. */
 const overheadBytes = 1_024;
 
-/** Refuses a response that is too large for a frame: the transport would drop it, and the caller would wait in vain. @throws REQUEST_REFUSED */
+/**
+ * Refuses a response that is too large for a frame: the transport would drop it, and the caller
+ * would wait in vain.
+ * @throws REQUEST_REFUSED
+ */
 function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
   if (bytes.byteLength + overheadBytes <= (transport.frameBytesMax ?? Infinity)) return bytes;
   const reason = `its result has ${bytes.byteLength} bytes, too many for a frame`;

@@ -1,5 +1,6 @@
-// Calls a function on a peer: for what concerns the node as a whole, or a partition of which the caller may have no replica.
-// A call is sent once. Each kind is a topic, declared where it is answered and listed in the `topics.ts` of its layer.
+// Calls a function on a peer: for what concerns the node as a whole, or a partition of which the
+// caller may have no replica. A call is sent once. Each kind is a topic, declared where it is
+// answered and listed in the `topics.ts` of its layer.
 
 import { assert, must } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -23,7 +24,10 @@ export interface Topic<Request, Response, Context = never> {
   readonly response: Codec<Response>;
   /** The call has no effect, so a node that closes does not wait for it. */
   readonly isReadOnly?: true;
-  /** The call is the cluster's own work, which must go on while applications fill the table of calls. */
+  /**
+   * The call is the cluster's own work, which must go on while applications fill the table of
+   * calls.
+   */
   readonly isUpkeep?: true;
   /** A `KommanderError` that this function throws goes to the caller. */
   answer(context: Context, request: Request, from: NodeId): Response | Promise<Response>;

@@ -1,4 +1,5 @@
-// Reads the wall clocks of the peers. The timestamps of frames would not do: they show the time that the nodes have agreed on.
+// Reads the wall clocks of the peers. The timestamps of frames would not do: they show the time
+// that the nodes have agreed on.
 
 import { nothing, whole } from '../../base/codec.ts';
 import type { Shared } from '../shared/index.ts';

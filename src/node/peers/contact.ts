@@ -11,7 +11,10 @@ export function noteHeard(peers: Peers, nodeId: NodeId): void {
   if (peer !== undefined) peer.heardAtTick = peers.node.tickCount;
 }
 
-/** The transport has connected to a node. @returns false if the node is no peer, or was connected already */
+/**
+ * The transport has connected to a node.
+ * @returns false if the node is no peer, or was connected already
+ */
 export function tryNoteConnected({ table }: PeerTable, nodeId: NodeId): boolean {
   const peer = table.get(nodeId);
   if (peer === undefined || peer.isConnected) return false;
@@ -47,8 +50,9 @@ export function countSilence(peers: Peers): void {
 }
 
 /**
- * Whether a peer may know that this node's directory is an older copy, and has sent no gossip since this start. The two nodes
- * exchange no votes until it has. A peer without a known start may be of generation 1, which neither keeps starts nor answers.
+ * Whether a peer may know that this node's directory is an older copy, and has sent no gossip since
+ * this start. The two nodes exchange no votes until it has. A peer without a known start may be of
+ * generation 1, which neither keeps starts nor answers.
  */
 export function isUnheard({ table, cluster: { roster } }: Peers, nodeId: NodeId): boolean {
   const peer = table.get(nodeId);

@@ -9,7 +9,10 @@ import { type MemberTable, newPeer, type Release } from './table.ts';
 /** What a node knows about releases, beside that of each peer. */
 export interface Releases {
   readonly own: Release;
-  /** The level (`levelOf`) that all members are known to have. It is stored, so that a member may be down later. */
+  /**
+   * The level (`levelOf`) that all members are known to have. It is stored, so that a member may be
+   * down later.
+   */
   clusterLevel: number;
   /** Whether some partition has applied an entry of the ledger, here or on a peer. */
   hasLedger: boolean;
@@ -32,7 +35,10 @@ export interface Peers extends Shared, MemberTable {
   readonly scheduleFlush: () => void;
   /** Stores metadata with the next write. */
   readonly storeMeta: (key: string, value: Uint8Array) => void;
-  /** The calls that wait for their responses, by request id. There are at most `queuedEntriesMax`, and some more for upkeep. */
+  /**
+   * The calls that wait for their responses, by request id. There are at most `queuedEntriesMax`,
+   * and some more for upkeep.
+   */
   readonly calls: Map<number, { readonly peer: NodeId; readonly wait: Wait<Uint8Array> }>;
   /** How this node answers each topic, by its name. */
   readonly answers: Map<string, AnsweredTopic>;

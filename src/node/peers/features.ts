@@ -1,5 +1,6 @@
-// The features that earlier releases lack, and the gate that keeps a cluster from using one before all members have it.
-// Releases are counted in generations; `releases.ts` learns those of the peers.
+// The features that earlier releases lack, and the gate that keeps a cluster from using one before
+// all members have it. Releases are counted in generations; `releases.ts` learns those of the
+// peers.
 
 import { KommanderError } from '../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
@@ -14,13 +15,21 @@ interface Feature {
   readonly generation: number;
   /** The name in messages and in the status of an upgrade. */
   readonly title: string;
-  /** Present if earlier releases misread what the feature writes, or stop at it. All members must then have it before its first use; other features concern only the two nodes that use them. */
+  /**
+   * Present if earlier releases misread what the feature writes, or stop at it. All members must
+   * then have it before its first use; other features concern only the two nodes that use them.
+   */
   readonly stored?: {
     /** Absent if what the feature writes does not last. */
     readonly isUsed?: (peers: Peers) => boolean;
-    /** Only a new cluster can begin to use the feature, so every node knows whether it is in use. */
+    /**
+     * Only a new cluster can begin to use the feature, so every node knows whether it is in use.
+     */
     readonly isSetAtGenesis?: true;
-    /** Whether a member that was not heard since this node's start has the feature. By default the cluster's level tells. */
+    /**
+     * Whether a member that was not heard since this node's start has the feature. By default the
+     * cluster's level tells.
+     */
     readonly isRemembered?: (peers: Peers, peer: NodeId) => boolean;
   };
 }
@@ -79,12 +88,18 @@ export function levelOf(generation: number): number {
   return Math.max(0, generation - features.map.generation);
 }
 
-/** The release of a member, which may be this node; undefined if it was not heard since this node's start. */
+/**
+ * The release of a member, which may be this node; undefined if it was not heard since this node's
+ * start.
+ */
 export function releaseOf(peers: Peers, nodeId: NodeId): Release | undefined {
   return nodeId === peers.settings.nodeId ? peers.releases.own : peers.table.get(nodeId)?.told;
 }
 
-/** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
+/**
+ * The generation that a peer ran when it was last heard; undefined if it was not heard since this
+ * node's start.
+ */
 function peerGeneration(peers: PeerTable, peer: NodeId): number | undefined {
   return peers.table.get(peer)?.told?.generation;
 }
@@ -157,7 +172,10 @@ export function releaseRefusal(
   );
 }
 
-/** The features whose first use callers ask for, and how each is refused. Others are simply not used while `isAvailable` is false. */
+/**
+ * The features whose first use callers ask for, and how each is refused. Others are simply not used
+ * while `isAvailable` is false.
+ */
 const gates: Readonly<Record<GatedName, Gate>> = {
   roster: {
     isPassed: ({ roster }) => roster.version > 0,
@@ -205,16 +223,23 @@ interface Gate {
 }
 
 interface GateOptions {
-  /** The last obstacle to look for, of `earlierRelease`, `hold` and `unheard` in this order. A check ahead of the commit may stop early. */
+  /**
+   * The last obstacle to look for, of `earlierRelease`, `hold` and `unheard` in this order. A check
+   * ahead of the commit may stop early.
+   */
   readonly upTo?: FeatureObstacle['reason'];
-  /** Members that do not count while they are down: one that never comes back could not be removed otherwise. */
+  /**
+   * Members that do not count while they are down: one that never comes back could not be removed
+   * otherwise.
+   */
   readonly leaving?: readonly NodeId[];
 }
 
 /**
  * Refuses the first use of a feature unless every member is known to have it.
  *
- * @throws MEMBERSHIP_REFUSED for the roster; PARTITION_REFUSED, PARTITION_BUSY for the map; UPGRADE_NEEDED for sessions
+ * @throws MEMBERSHIP_REFUSED for the roster; PARTITION_REFUSED, PARTITION_BUSY for the map;
+ *   UPGRADE_NEEDED for sessions
  */
 export function checkUpgraded(
   peers: Peers,
@@ -223,7 +248,8 @@ export function checkUpgraded(
 ): void {
   const gate = gates[name];
   if (gate.isPassed(peers.cluster)) return;
-  // The level must be stored with the first use. A lone node has heard none, and the member that held it down may be removed.
+  // The level must be stored with the first use. A lone node has heard none, and the member that
+  // held it down may be removed.
   if (name === 'sessions' && peers.releases.clusterLevel === 0) reviewLevel(peers, 0);
   const earlier = earlierMember(peers, name);
   if (earlier !== undefined) throw gate.refused(`"${earlier}" ${gate.earlier}`, earlier);

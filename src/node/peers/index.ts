@@ -1,4 +1,5 @@
-// What `peers` offers: the records of the other nodes, calls to them, retries, and the gate for features that need all nodes upgraded.
+// What `peers` offers: the records of the other nodes, calls to them, retries, and the gate for
+// features that need all nodes upgraded.
 
 export { connectPeer, noteAddress, noteEndpoint } from './addresses.ts';
 export { handleCall } from './answering.ts';

@@ -11,7 +11,10 @@ export function ownReplicaId(peers: Peers): ReplicaId {
   return must(peers.replicaIds.get(peers.settings.nodeId), 'a node is a member of its own cluster');
 }
 
-/** The nodes that have these replica ids, sorted. Ids from before a readmission belong to the same node. */
+/**
+ * The nodes that have these replica ids, sorted. Ids from before a readmission belong to the same
+ * node.
+ */
 export function nodesOf(peers: Peers, replicas: readonly ReplicaId[]): NodeId[] {
   const isOf = (present: ReplicaId, replica: ReplicaId): boolean =>
     replica === present ||

@@ -1,5 +1,5 @@
-// Collects what the partitions send in one turn, per peer and lane, so that they share frames. The items of a lane
-// keep their order. A frame that reaches its size limit is sent at once.
+// Collects what the partitions send in one turn, per peer and lane, so that they share frames. The
+// items of a lane keep their order. A frame that reaches its size limit is sent at once.
 
 import type { HybridClock } from '../../ports/clock.ts';
 import {
@@ -27,7 +27,8 @@ interface OutboxOptions {
   readonly transport: Transport;
   readonly clock: HybridClock;
   /**
-   * Called when the transport rejects a frame. Raft repeats lost messages, but waiting callers must be told.
+   * Called when the transport rejects a frame. Raft repeats lost messages, but waiting callers must
+   * be told.
    */
   readonly notSent: (peer: NodeId, items: Frame['items']) => void;
 }

@@ -1,6 +1,6 @@
-// How nodes learn each other's releases, and what a node must remember of an upgrade. The released generations are 1 and 5.
-// Generation 1 has no roster, map, calls or stored starts, and is recognized by what its gossip leaves out. What a generation
-// can do is in `features.ts`.
+// How nodes learn each other's releases, and what a node must remember of an upgrade. The released
+// generations are 1 and 5. Generation 1 has no roster, map, calls or stored starts, and is
+// recognized by what its gossip leaves out. What a generation can do is in `features.ts`.
 
 import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { ownGeneration } from '../../base/release.ts';
@@ -32,8 +32,8 @@ export function releasesMetadata({ inheritedEndpoint }: Releases): [string, Uint
 }
 
 /**
- * Where this node had moved while it ran generation 1, which commits no moves. If the node committed that move now, the mere
- * upgrade would end the way back.
+ * Where this node had moved while it ran generation 1, which commits no moves. If the node
+ * committed that move now, the mere upgrade would end the way back.
  */
 function inheritedEndpointOf(
   { settings, genesis, roster }: Opening,
@@ -65,7 +65,9 @@ export function toldRelease({
   };
 }
 
-/** Takes what a peer's gossip says about its release, its tables, and the releases of the others. */
+/**
+ * Takes what a peer's gossip says about its release, its tables, and the releases of the others.
+ */
 export function hearRelease(
   peers: Peers,
   peer: PeerRecord,

@@ -1,5 +1,6 @@
-// The one way to try again until a deadline. `retry` repeats an attempt that has failed, as the caller's policy allows, and `poll`
-// repeats a look until it finds something. Both pause with `backOff`, which loops with another bound than a deadline use directly.
+// The one way to try again until a deadline. `retry` repeats an attempt that has failed, as the
+// caller's policy allows, and `poll` repeats a look until it finds something. Both pause with
+// `backOff`, which loops with another bound than a deadline use directly.
 
 import {
   type ErrorCode,
@@ -17,13 +18,19 @@ import type { Peers } from './context.ts';
 const firstPauseMs = 2;
 
 export interface RetryPolicy {
-  /** At most one attempt takes effect. Without this, an attempt that may have taken effect is always the last one. */
+  /**
+   * At most one attempt takes effect. Without this, an attempt that may have taken effect is always
+   * the last one.
+   */
   readonly isIdempotent: boolean;
   /** @param wasUncertain whether this attempt or an earlier one may have taken effect */
   mayRetry(error: KommanderError, wasUncertain: boolean): boolean;
 }
 
-/** The policy that repeats an attempt which has failed with one of these codes and has had no effect. */
+/**
+ * The policy that repeats an attempt which has failed with one of these codes and has had no
+ * effect.
+ */
 export function retryOn(...codes: readonly ErrorCode[]): RetryPolicy {
   return { isIdempotent: false, mayRetry: ({ code }) => codes.includes(code) };
 }
@@ -43,11 +50,12 @@ export const whenMisrouted: RetryPolicy = retryOn(
 export const whenMoved: RetryPolicy = retryOn('PARTITION_MOVED');
 
 /**
- * Repeats `attempt` until it succeeds, the policy refuses, or the deadline has passed. At most `queuedEntriesMax` callers pause at a
- * time; the others get their error at once.
+ * Repeats `attempt` until it succeeds, the policy refuses, or the deadline has passed. At most
+ * `queuedEntriesMax` callers pause at a time; the others get their error at once.
  *
  * @param attempt is given the policy, so that a policy with state needs no closure
- * @throws the error of the last attempt, or ABORTED or NODE_CLOSED. Its `mayHaveCommitted` speaks for all attempts.
+ * @throws the error of the last attempt, or ABORTED or NODE_CLOSED. Its `mayHaveCommitted` speaks
+ *   for all attempts.
  */
 export async function retry<Result, Policy extends RetryPolicy>(
   peers: Peers,
@@ -69,7 +77,8 @@ export async function retry<Result, Policy extends RetryPolicy>(
         if (!policy.mayRetry(error, wasUncertain)) throw error;
         if (peers.sleepers.size >= peers.settings.queuedEntriesMax) throw error;
         limits.trace?.attemptFailed(error);
-        // A newer map may route the request elsewhere, so the next attempt follows at once, and the pauses begin anew.
+        // A newer map may route the request elsewhere, so the next attempt follows at once, and the
+        // pauses begin anew.
         if (peers.cluster.map.version === version)
           await backOff(peers, limits, needsNextMap(peers, error) ? Infinity : count);
         count = peers.cluster.map.version === version ? count + 1 : 0;
@@ -81,13 +90,16 @@ export async function retry<Result, Policy extends RetryPolicy>(
   }
 }
 
-/** For the `catch` of an attempt that only reads: it can be repeated, even if its response was lost. */
+/**
+ * For the `catch` of an attempt that only reads: it can be repeated, even if its response was lost.
+ */
 export function throwWithoutEffect(error: unknown): never {
   throw isKommanderError(error) ? withoutEffect(error) : error;
 }
 
 /**
- * Repeats `look` until it returns something, and resolves with that, or with undefined at the deadline.
+ * Repeats `look` until it returns something, and resolves with that, or with undefined at the
+ * deadline.
  *
  * @param growth how often the pause doubles with each look
  * @throws ABORTED, NODE_CLOSED, and what `look` throws
@@ -142,12 +154,18 @@ export function pauseFor(
   });
 }
 
-/** Lets all callers try again at once: the map is new, the state of a split or merge is stored, or the node closes. */
+/**
+ * Lets all callers try again at once: the map is new, the state of a split or merge is stored, or
+ * the node closes.
+ */
 export function endPauses(peers: Peers): void {
   for (const wake of peers.sleepers) wake();
 }
 
-/** While keys change their partition, attempts before the next map would fail too, and would slow the change down. */
+/**
+ * While keys change their partition, attempts before the next map would fail too, and would slow
+ * the change down.
+ */
 function needsNextMap({ cluster: { map } }: Peers, error: KommanderError): boolean {
   if (!isKommanderError(error, 'PARTITION_MOVED')) return false;
   return changeOf(map, error.details.partitionId)?.phase === 'applying';

@@ -1,5 +1,6 @@
-// One record per peer: all that this node knows about another member of its cluster. Only this folder writes the records.
-// A record is made when the member enters the roster or this node starts, and deleted when the member is removed.
+// One record per peer: all that this node knows about another member of its cluster. Only this
+// folder writes the records. A record is made when the member enters the roster or this node
+// starts, and deleted when the member is removed.
 
 import type { RosterMember } from '../../cluster/roster.ts';
 import type {
@@ -18,11 +19,16 @@ export interface PeerRecord {
   readonly nodeId: NodeId;
   /** Whether the transport has a connection to the peer. */
   isConnected: boolean;
-  /** When the last frame came. Silence is counted in ticks, so that a node that stood still accuses nobody. */
+  /**
+   * When the last frame came. Silence is counted in ticks, so that a node that stood still accuses
+   * nobody.
+   */
   heardAtTick: number;
   /** Ticks since this node last had contact with the peer (`contact.ts`). */
   silentTicks: number;
-  /** What the peer said in its last gossip; undefined if it has sent none since this node's start. */
+  /**
+   * What the peer said in its last gossip; undefined if it has sent none since this node's start.
+   */
   told: PeerVersions | undefined;
   /** Where the transport calls the peer. */
   endpoint: Endpoint | undefined;
@@ -30,9 +36,15 @@ export interface PeerRecord {
   address: MemberAddress | undefined;
   /** The last known start of the peer. It is stored. */
   start: MemberStart | undefined;
-  /** A data directory that the peer presented but was not admitted with. While it is set, only the peer's gossip is read. */
+  /**
+   * A data directory that the peer presented but was not admitted with. While it is set, only the
+   * peer's gossip is read.
+   */
   unknownDirectory: UnknownDirectory | undefined;
-  /** The nonce of an empty directory with which the peer has asked to join. The peer needs a readmission. */
+  /**
+   * The nonce of an empty directory with which the peer has asked to join. The peer needs a
+   * readmission.
+   */
   emptiedNonce: string | undefined;
   /** The last reading of the peer's wall clock over the present connection. */
   clock: PeerClock | undefined;
@@ -42,11 +54,17 @@ export interface PeerRecord {
 
 export interface Release {
   readonly generation: number;
-  /** The node keeps the way back to this generation. It equals `generation` if the node holds no feature off. */
+  /**
+   * The node keeps the way back to this generation. It equals `generation` if the node holds no
+   * feature off.
+   */
   readonly holdGeneration: number;
 }
 
-/** The release of a peer, and the versions of its tables. A release whose tables cannot change has version 0 of both. */
+/**
+ * The release of a peer, and the versions of its tables. A release whose tables cannot change has
+ * version 0 of both.
+ */
 interface PeerVersions extends Release {
   readonly rosterVersion: number;
   readonly mapVersion: number;
@@ -59,7 +77,10 @@ export interface UnknownDirectory {
 }
 
 export interface PeerClock {
-  /** The peer's wall clock minus this node's monotonic one, which stays true when the wall clock here jumps. */
+  /**
+   * The peer's wall clock minus this node's monotonic one, which stays true when the wall clock
+   * here jumps.
+   */
   readonly originMs: number;
   readonly errorMs: number;
 }
@@ -71,7 +92,10 @@ export interface PeerTable {
 
 /** The peers, and the replica ids of all members. */
 export interface MemberTable extends PeerTable {
-  /** The current replica id of each member, this node included. It is the same in every partition; a readmission changes it. */
+  /**
+   * The current replica id of each member, this node included. It is the same in every partition; a
+   * readmission changes it.
+   */
   readonly replicaIds: Map<NodeId, ReplicaId>;
   /** The inverse of `replicaIds`. */
   readonly nodeIds: Map<ReplicaId, NodeId>;
@@ -112,7 +136,10 @@ export function forgetPeer(members: MemberTable, nodeId: NodeId): void {
   members.replicaIds.delete(nodeId);
 }
 
-/** Gives a member, which may be this node, the replica id of its readmission with the directory `nonce`. */
+/**
+ * Gives a member, which may be this node, the replica id of its readmission with the directory
+ * `nonce`.
+ */
 export function noteReadmitted(members: MemberTable, admission: GenesisAcceptance): void {
   setReplicaId(members, admission.nodeId, admission.replicaId);
   const peer = members.table.get(admission.nodeId);
@@ -132,7 +159,10 @@ export function noteStart(peer: PeerRecord, start: MemberStart | undefined): voi
   peer.start = start;
 }
 
-/** Ignores a peer from now on, because of the directory that it has presented. @returns whether this is news */
+/**
+ * Ignores a peer from now on, because of the directory that it has presented.
+ * @returns whether this is news
+ */
 export function tryDistrust(peer: PeerRecord, directory: UnknownDirectory): boolean {
   if (peer.unknownDirectory?.nonce === directory.nonce) return false;
   peer.unknownDirectory = directory;
@@ -144,7 +174,11 @@ export function trust(peer: PeerRecord): void {
   peer.unknownDirectory = undefined;
 }
 
-/** A member asks to join with an empty directory. While the member is connected, the caller is another node. @returns whether this is news */
+/**
+ * A member asks to join with an empty directory. While the member is connected, the caller is
+ * another node.
+ * @returns whether this is news
+ */
 export function tryNoteEmptied(peer: PeerRecord, nonce: string): boolean {
   if (peer.isConnected || peer.emptiedNonce === nonce) return false;
   peer.emptiedNonce = nonce;

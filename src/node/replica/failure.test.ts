@@ -1,5 +1,5 @@
-// A replica whose core meets a broken rule stops alone: with the evidence, with an answer for everybody who waits, and
-// without the other partitions of the node.
+// A replica whose core meets a broken rule stops alone: with the evidence, with an answer for
+// everybody who waits, and without the other partitions of the node.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
-// Ends a replica that has failed or was removed, and answers its waiting callers. A failure is logged with its crash report.
+// Ends a replica that has failed or was removed, and answers its waiting callers. A failure is
+// logged with its crash report.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -80,7 +81,10 @@ export function failCallers(
   partition.snapshots.wait?.wait.fail(unwritten);
 }
 
-/** No more entries arrive at a replica that was removed, so its callers would wait for their time-outs. */
+/**
+ * No more entries arrive at a replica that was removed, so its callers would wait for their
+ * time-outs.
+ */
 export function failCallersOfRemoved(replicas: Replicas, partition: Partition): void {
   const refusal = noReplica(replicas, partition);
   const unknown = outcomeUnknown(partition, "this node's replica was removed");

@@ -1,6 +1,6 @@
-// The invariants of a node around its cores, which the simulator checks after every step, as it does those of
-// `raft/invariants.ts`. They hold between turns while the node runs. The transitions of the applier and
-// of the writer are asserted where they happen, in production too.
+// The invariants of a node around its cores, which the simulator checks after every step, as it
+// does those of `raft/invariants.ts`. They hold between turns while the node runs. The transitions
+// of the applier and of the writer are asserted where they happen, in production too.
 
 import { assert } from '../../base/assert.ts';
 import { isBorrowed, originalIndex } from '../shared/index.ts';
@@ -9,7 +9,10 @@ import type { Partition } from './state/partition.ts';
 import type { Proposal } from './state/proposals.ts';
 import type { StorageWriter } from './state/writer.ts';
 
-/** Checks what the node keeps for all partitions. @throws AssertionError naming the broken invariant */
+/**
+ * Checks what the node keeps for all partitions.
+ * @throws AssertionError naming the broken invariant
+ */
 export function checkNodeInvariants({ writer, turns, snapshots, ranges }: Replicas): void {
   checkWriter(writer);
   const hasWrites =

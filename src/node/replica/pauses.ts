@@ -1,4 +1,5 @@
-// Lets other parts work on a replica's state at one exact index: the applier pauses there until the work is done.
+// Lets other parts work on a replica's state at one exact index: the applier pauses there until the
+// work is done.
 
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import type { Applying, Pause } from './state/apply.ts';

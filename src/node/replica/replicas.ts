@@ -38,7 +38,8 @@ export function registerPartition(replicas: Replicas, partition: Partition): voi
   replicas.partitions.set(partition.id, partition);
   watch(replicas, partition);
   if (!isCrowded(replicas)) return;
-  // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of timers.
+  // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of
+  // timers.
   if (replicas.node.tickCount === 0) skipElectionTimeout(partition.raft);
   shrink(partition.raft);
 }
@@ -56,7 +57,10 @@ export function partitionOf(replicas: Replicas, partitionId: PartitionId): Parti
 
 export const uncrowdedPartitionsMax = 256;
 
-/** Whether the node has so many partitions that each must save memory, heartbeats and lines of the log. */
+/**
+ * Whether the node has so many partitions that each must save memory, heartbeats and lines of the
+ * log.
+ */
 export function isCrowded(replicas: Replicas): boolean {
   return replicas.partitions.size > uncrowdedPartitionsMax;
 }

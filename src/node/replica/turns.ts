@@ -1,4 +1,5 @@
-// The functions of the loop that every part needs: scheduling a turn, calling a core, and sending its messages.
+// The functions of the loop that every part needs: scheduling a turn, calling a core, and sending
+// its messages.
 
 import { nextTurn } from '../../base/sleep.ts';
 import { Lane } from '../../ports/transport.ts';
@@ -15,7 +16,10 @@ export function markDirty(replicas: Replicas, partition: Partition): void {
   scheduleTurn(replicas);
 }
 
-/** Calls `markDirty` if the partition has work. Checking now is cheaper than a visit later, when the partition has left the processor's cache. */
+/**
+ * Calls `markDirty` if the partition has work. Checking now is cheaper than a visit later, when the
+ * partition has left the processor's cache.
+ */
 export function markIfWorking(replicas: Replicas, partition: Partition): void {
   const { raft, proposals, reads } = partition;
   if (hasReady(raft) || proposals.queue.length > 0 || reads.queued.length > 0)
@@ -61,7 +65,10 @@ export function endTurn(turns: Turns): void {
   turns.isScheduled = false;
 }
 
-/** Long work awaits the returned function between its steps. The function yields to the event loop once per `sliceMs`. */
+/**
+ * Long work awaits the returned function between its steps. The function yields to the event loop
+ * once per `sliceMs`.
+ */
 export function takingTurns(replicas: Replicas, sliceMs = 10): () => Promise<void> {
   const { clock } = replicas.settings;
   let sinceMs = clock.monotonicMs();
@@ -94,7 +101,8 @@ export function guard(replicas: Replicas, partition: Partition, call: () => void
 export function sendMessage(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   const peer = replicas.peers.nodeIds.get(message.to);
   if (peer === undefined) return;
-  // Appends without entries use the bulk lane too: a commit index that overtook its entries would be rejected.
+  // Appends without entries use the bulk lane too: a commit index that overtook its entries would
+  // be rejected.
   const lane = message.type === 'appendEntries' ? Lane.bulk : Lane.control;
   replicas.peers.outbox.queue(peer, lane, { kind: 'raft', partitionId: partition.id, message });
 }

@@ -1,4 +1,5 @@
-// Checks what all calls of a node have in common: their options, their time limits, and that the node is open.
+// Checks what all calls of a node have in common: their options, their time limits, and that the
+// node is open.
 
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
 import type { ReplicateOptions, WaitOptions } from './api/calls.ts';

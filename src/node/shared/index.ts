@@ -1,4 +1,5 @@
-// What `shared` offers to every layer of a node: the public types, the stored formats, the settings, and waits.
+// What `shared` offers to every layer of a node: the public types, the stored formats, the
+// settings, and waits.
 
 export { guardedTransport, guardedWal } from './adapters.ts';
 export {

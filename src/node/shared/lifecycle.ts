@@ -11,7 +11,10 @@ export interface Lifecycle {
   state: NodeState;
   /** The reason for the states `refused` and `failed`. */
   failure: KommanderError | undefined;
-  /** The node is starting, and applies its stored entries. It has no timer and no peers yet. @owner replica/loop */
+  /**
+   * The node is starting, and applies its stored entries. It has no timer and no peers yet.
+   * @owner replica/loop
+   */
   isReplaying: boolean;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;

@@ -1,4 +1,5 @@
-// The options of a node: every bound, every relation, and that nothing is taken that is not understood.
+// The options of a node: every bound, every relation, and that nothing is taken that is not
+// understood.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

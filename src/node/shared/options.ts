@@ -70,7 +70,10 @@ const anAdapter: TestRule = {
 
 export const labelsRule: string = `a list of up to ${mapLimits.labelsMax} different names, each of ${nodeIdRule}`;
 
-/** The defaults of `checkpointEntries` and `checkpointBytes`. They are also the measure of a log where an option is 0. */
+/**
+ * The defaults of `checkpointEntries` and `checkpointBytes`. They are also the measure of a log
+ * where an option is 0.
+ */
 export const usualCheckpoint: { readonly entries: number; readonly bytes: number } = {
   entries: 250_000,
   bytes: servedRows.checkpointBytes.byDefault,
@@ -142,7 +145,8 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   trailingBytes: {
     min: 0,
     max: tib,
-    // As much as is kept before a checkpoint. An explicit `trailingEntries` lifts this limit, so that the number is exact.
+    // As much as is kept before a checkpoint. An explicit `trailingEntries` lifts this limit, so
+    // that the number is exact.
     deriveDefault: ({ checkpointBytes }, given) =>
       given.trailingEntries === undefined ? checkpointBytes || usualCheckpoint.bytes : tib,
   },

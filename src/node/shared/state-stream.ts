@@ -31,7 +31,8 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
   try {
     await rest.return?.();
   } catch {
-    // The snapshot is already complete or abandoned: an error in the generator's clean-up changes nothing.
+    // The snapshot is already complete or abandoned: an error in the generator's clean-up changes
+    // nothing.
   }
 }
 

@@ -1,6 +1,6 @@
-// Options of a write that the node does not know. A misspelling of a real option is refused, because
-// a repeated payment without its idempotency key would count twice. Any other name gives one warning,
-// because programs for earlier releases may pass it.
+// Options of a write that the node does not know. A misspelling of a real option is refused,
+// because a repeated payment without its idempotency key would count twice. Any other name gives
+// one warning, because programs for earlier releases may pass it.
 
 import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';

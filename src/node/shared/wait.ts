@@ -1,5 +1,5 @@
-// A waiting caller. It is settled exactly once, by success, failure, abort or deadline. The node's only timer checks
-// the deadlines, so a wait needs no timer of its own and expires within one tick.
+// A waiting caller. It is settled exactly once, by success, failure, abort or deadline. The node's
+// only timer checks the deadlines, so a wait needs no timer of its own and expires within one tick.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Probe, WriteTrace } from './state/telemetry.ts';

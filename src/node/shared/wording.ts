@@ -1,4 +1,5 @@
-// The findings that several rules make, and the text of what was thrown. Lists and amounts are in `base/wording.ts`.
+// The findings that several rules make, and the text of what was thrown. Lists and amounts are in
+// `base/wording.ts`.
 
 import type { NodeId } from '../../ports/transport.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';

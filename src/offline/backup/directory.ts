@@ -1,6 +1,6 @@
-// A backup on disk: a directory with `manifest.json` and one file per partition. It is written as `<name>.draft` and
-// renamed once every file is synced and matches the manifest. A directory with the final name is therefore always
-// complete, even after a crash. Reading checks every file again.
+// A backup on disk: a directory with `manifest.json` and one file per partition. It is written as
+// `<name>.draft` and renamed once every file is synced and matches the manifest. A directory with
+// the final name is therefore always complete, even after a crash. Reading checks every file again.
 
 import { createHash } from 'node:crypto';
 import { type FileHandle, lstat, mkdir, open, rename, rm } from 'node:fs/promises';
@@ -40,8 +40,8 @@ interface FileSums {
 }
 
 /**
- * Writes the stream of `node.backup()` to a new directory. Until it is complete, also after a crash, the directory is
- * named `<directory>.draft`; an error removes it.
+ * Writes the stream of `node.backup()` to a new directory. Until it is complete, also after a
+ * crash, the directory is named `<directory>.draft`; an error removes it.
  *
  * @throws INVALID_ARGUMENT the directory or its draft exists, or cannot be written
  * @throws DISK_FULL        the disk or the quota is full
@@ -238,8 +238,8 @@ async function openPart(path: string): Promise<FileHandle> {
 }
 
 /**
- * The content of a partition's copy, in pieces. Do not use it before the last piece has arrived: only then is the
- * checksum verified.
+ * The content of a partition's copy, in pieces. Do not use it before the last piece has arrived:
+ * only then is the checksum verified.
  *
  * @throws BACKUP_CORRUPT after the last piece: the file is missing or does not match the manifest
  */

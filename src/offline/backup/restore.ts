@@ -1,8 +1,8 @@
-// Restores a backup as a new cluster. The store of each first member is filled from the same backup before the member
-// starts for the first time. All of them get the same logs (bases, terms and entries), with the new members as
-// voters. The genesis record contains the hash of the manifest: the new cluster gets its own id, and only nodes
-// restored from the same backup can form it. The record is written last, so a node refuses to start from an
-// interrupted restore.
+// Restores a backup as a new cluster. The store of each first member is filled from the same backup
+// before the member starts for the first time. All of them get the same logs (bases, terms and
+// entries), with the new members as voters. The genesis record contains the hash of the manifest:
+// the new cluster gets its own id, and only nodes restored from the same backup can form it. The
+// record is written last, so a node refuses to start from an interrupted restore.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
@@ -77,12 +77,14 @@ export interface RestoreOptions {
   /** The member that `wal` belongs to. */
   readonly nodeId: NodeId;
   /**
-   * All first members of the new cluster, the same for every restore. They may differ from the old cluster's members.
+   * All first members of the new cluster, the same for every restore. They may differ from the old
+   * cluster's members.
    */
   readonly members: NonNullable<NodeOptions['members']>;
   /**
-   * Counts the clusters that are made from this backup with these members, from 1 (the default), and is the same for all
-   * members. Each gets other log indexes, and so refuses the positions of the others. A single member does not need it.
+   * Counts the clusters that are made from this backup with these members, from 1 (the default),
+   * and is the same for all members. Each gets other log indexes, and so refuses the positions of
+   * the others. A single member does not need it.
    */
   readonly attempt?: number;
   /** Called often with the share of the work that is done, 0 … 1. */
@@ -97,8 +99,8 @@ export interface RestoreResult {
 }
 
 /**
- * Fills the empty store of one first member of a new cluster from a backup. Call it once for each of them, with the
- * same backup and the same members; then open the nodes with `openNode` as usual.
+ * Fills the empty store of one first member of a new cluster from a backup. Call it once for each
+ * of them, with the same backup and the same members; then open the nodes with `openNode` as usual.
  *
  * @throws INVALID_OPTION the store is not empty or not durable, or the members are not valid
  * @throws BACKUP_CORRUPT the backup is damaged or incomplete; nothing was written
@@ -113,7 +115,8 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   const backup = reporting(await openBackup(options.directory), options);
   const system = await checkBackup(backup, members);
   const { partitions, timestamp } = backup.manifest;
-  // Members are restored independently and must get the same seed, so only a cluster of one member may use the clock.
+  // Members are restored independently and must get the same seed, so only a cluster of one member
+  // may use the clock.
   const seed =
     members.size === 1
       ? systemClock.wallMs()
@@ -201,7 +204,10 @@ async function checkBackup(backup: BackupDirectory, members: FirstMembers): Prom
   return { ...genesisState(members, 1), map: withoutHistory(system.map) };
 }
 
-/** The same partitions, ranges and placement as the first map of a cluster. Ids that were used stay used. */
+/**
+ * The same partitions, ranges and placement as the first map of a cluster. Ids that were used stay
+ * used.
+ */
 function withoutHistory(map: PartitionMap): PartitionMap {
   const origin = { kind: 'genesis' } as const;
   const entries = [...map.entries.values()].map((entry) => ({ ...entry, rangeVersion: 0, origin }));
@@ -237,7 +243,8 @@ function lastIndexOf(copy: BackupPartition): LogIndex {
 }
 
 /**
- * Copies one partition into the store. @returns the last write, which must be in one batch with the genesis record
+ * Copies one partition into the store. @returns the last write, which must be in one batch with the
+ * genesis record
  */
 async function fill(target: RestoreTarget, copy: BackupPartition): Promise<PartitionWrite> {
   const hardState = { term: copy.term, votedFor: undefined, commitIndex: target.gapEnd };
@@ -251,7 +258,8 @@ async function fillState(
 ): Promise<void> {
   const { partition, term, machineIndex, gaps = noGaps } = copy;
   const isSystem = partition === 0;
-  // The entries after the last command were the library's own. Empty entries take their place, so that a feed that has read all commands can continue.
+  // The entries after the last command were the library's own. Empty entries take their place, so
+  // that a feed that has read all commands can continue.
   const ownCount = isSystem
     ? 0
     : lastIndexOf(copy) - (storedIndex(gaps, machineIndex) ?? copy.index);
@@ -273,7 +281,8 @@ async function fillState(
 }
 
 /**
- * The descriptor for the base of the new log. @throws BACKUP_CORRUPT, WAL_VERSION it has unknown parts
+ * The descriptor for the base of the new log. @throws BACKUP_CORRUPT, WAL_VERSION it has unknown
+ * parts
  */
 function descriptorOf(
   { timestamp, machineIndex, parts, file }: BackupState,
@@ -300,8 +309,8 @@ async function fillLog(
 }
 
 /**
- * The entries of a copied log, in order. Changes of the old cluster's members are replaced by empty entries, which
- * keeps the indexes: the new cluster has its own members.
+ * The entries of a copied log, in order. Changes of the old cluster's members are replaced by empty
+ * entries, which keeps the indexes: the new cluster has its own members.
  */
 async function* entriesOf(
   backup: BackupDirectory,

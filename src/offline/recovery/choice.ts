@@ -1,5 +1,6 @@
-// Chooses the partitions of the new cluster; pure. Every hash goes to the best stage that has it, so it gets exactly one
-// owner, however far the survivors had come with splits and merges (docs/internals/storage.md#recovery).
+// Chooses the partitions of the new cluster; pure. Every hash goes to the best stage that has it,
+// so it gets exactly one owner, however far the survivors had come with splits and merges
+// (docs/internals/storage.md#recovery).
 
 import { must } from '../../base/assert.ts';
 import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
@@ -22,7 +23,9 @@ export interface Choice {
   readonly history: History;
   /** Ascending, with partition 0. */
   readonly partitions: readonly Chosen[];
-  /** Stages whose range no survivor knows, and that no later stage of the same partition replaces. */
+  /**
+   * Stages whose range no survivor knows, and that no later stage of the same partition replaces.
+   */
   readonly unplaced: readonly Stage[];
   /** Above all ids, and not below any version, that the survivors know. */
   readonly nextPartitionId: PartitionId;
@@ -117,7 +120,8 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
 
   for (const range of history.newest.ranges)
     for (const piece of within(range)) piece.ownerId = range.partitionId;
-  // A stage of unknown range gets the hashes that were last seen in its partition, and in the end those that nobody else has.
+  // A stage of unknown range gets the hashes that were last seen in its partition, and in the end
+  // those that nobody else has.
   for (const stage of stages) {
     const range = rangeOf(history, stage);
     const own = range
@@ -131,7 +135,9 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   return pieces;
 }
 
-/** Joins neighbouring pieces that have the same stage, or that have no stage and had the same owner. */
+/**
+ * Joins neighbouring pieces that have the same stage, or that have no stage and had the same owner.
+ */
 function united(pieces: readonly Piece[]): Piece[] {
   const result: Piece[] = [];
   for (const piece of pieces) {
@@ -143,7 +149,10 @@ function united(pieces: readonly Piece[]): Piece[] {
   return result;
 }
 
-/** An id stays with the best log that has it. Other pieces take the id of their log or of their last owner if it is free. */
+/**
+ * An id stays with the best log that has it. Other pieces take the id of their log or of their last
+ * owner if it is free.
+ */
 function named(
   pieces: readonly Piece[],
   {

@@ -1,5 +1,6 @@
-// Produces what the stores of the new members hold: the same logs for all, wholly committed, with the new members as voters.
-// Terms stay, and each log is moved up to the end of the gap. Entries about the old cluster's members and map become empty ones.
+// Produces what the stores of the new members hold: the same logs for all, wholly committed, with
+// the new members as voters. Terms stay, and each log is moved up to the end of the gap. Entries
+// about the old cluster's members and map become empty ones.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../base/assert.ts';
@@ -222,7 +223,10 @@ function ownEntry(
   );
 }
 
-/** A ticket is named after the partition that applies its entry. Without the new name, a ticket that was decided would be open again. */
+/**
+ * A ticket is named after the partition that applies its entry. Without the new name, a ticket that
+ * was decided would be open again.
+ */
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
   const payload = decodePayload(entry);

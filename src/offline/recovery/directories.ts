@@ -1,5 +1,5 @@
-// The directories of a recovery: those of the survivors, which are only read, and those of the new members. Planning produces the
-// new logs once, only to take their digests.
+// The directories of a recovery: those of the survivors, which are only read, and those of the new
+// members. Planning produces the new logs once, only to take their digests.
 
 import { rm } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -21,7 +21,10 @@ export interface Planned {
   readonly engine: WalEngine;
 }
 
-/** Plans, and keeps nodes from starting on the directories until `use` has ended. @throws WAL_LOCKED one of them runs */
+/**
+ * Plans, and keeps nodes from starting on the directories until `use` has ended.
+ * @throws WAL_LOCKED one of them runs
+ */
 export async function withSurvivors<Result>(
   {
     paths,
@@ -62,7 +65,8 @@ export async function withSurvivors<Result>(
 }
 
 /**
- * Builds the directory of one new member under another name, reads it again, and then moves it to `path`.
+ * Builds the directory of one new member under another name, reads it again, and then moves it to
+ * `path`.
  *
  * @param check compares what was read back with the plan, and returns the problems
  */

@@ -1,5 +1,6 @@
-// Finds which keys each partition had at each version of its range; pure. A stored state names only the version. The ranges
-// come from the maps that the survivors have or can compute, and from the steps in their logs.
+// Finds which keys each partition had at each version of its range; pure. A stored state names only
+// the version. The ranges come from the maps that the survivors have or can compute, and from the
+// steps in their logs.
 
 import { must } from '../../base/assert.ts';
 import { decode } from '../../base/codec.ts';
@@ -72,7 +73,10 @@ function* mapsOf(
   }
 }
 
-/** Applies an entry of partition 0 as a node does. The roster decides whether some commands are refused. */
+/**
+ * Applies an entry of partition 0 as a node does. The roster decides whether some commands are
+ * refused.
+ */
 function nextSystem(
   system: SystemState,
   { type, data }: Replica['clusterEntries'][number],
@@ -96,7 +100,10 @@ function noteChanges(ranges: Ranges, map: PartitionMap): void {
   }
 }
 
-/** The new partition of a split has exactly the range that is handed over, and so has the sealed source of a merge. */
+/**
+ * The new partition of a split has exactly the range that is handed over, and so has the sealed
+ * source of a merge.
+ */
 function noteHandover(ranges: Ranges, step: Pick<RangeStep, keyof RangeStep>): void {
   const partitionId = step.kind === 'split' ? step.targetId : step.sourceId;
   noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range: step.range }]);

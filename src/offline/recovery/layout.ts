@@ -1,5 +1,6 @@
-// Turns the choice into the map and the logs of the new cluster; pure. No state machine is at hand, so the new nodes make the
-// states at their first start. A split without members only deletes its range: that is how a log gives up keys.
+// Turns the choice into the map and the logs of the new cluster; pure. No state machine is at hand,
+// so the new nodes make the states at their first start. A split without members only deletes its
+// range: that is how a log gives up keys.
 
 import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
 import { checkedMap, type RangeStep } from '../../cluster/map-format.ts';
@@ -17,13 +18,19 @@ import { type Prefix, stepsThrough } from './stages.ts';
 
 export interface NewLog {
   readonly partitionId: PartitionId;
-  /** The first part gives the base, and each further part continues the part before it. Without parts, the log is empty. */
+  /**
+   * The first part gives the base, and each further part continues the part before it. Without
+   * parts, the log is empty.
+   */
   readonly parts: readonly Prefix[];
   /** Entries after the last part are empty, or steps. */
   readonly lastIndex: LogIndex;
   /** All steps of the log. */
   readonly steps: ReadonlyMap<LogIndex, RangeStep>;
-  /** Set for the source of a merge, which is not in the map, and goes when its target has stored the result. */
+  /**
+   * Set for the source of a merge, which is not in the map, and goes when its target has stored the
+   * result.
+   */
   readonly sealedFor: PartitionId | undefined;
 }
 

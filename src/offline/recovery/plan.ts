@@ -1,5 +1,6 @@
-// The plan of a recovery, and its file. It has a digest of every new log, so a directory can be checked against it on any
-// machine. Its id is a hash of all the rest: a confirmation cannot fit another plan.
+// The plan of a recovery, and its file. It has a digest of every new log, so a directory can be
+// checked against it on any machine. Its id is a hash of all the rest: a confirmation cannot fit
+// another plan.
 
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
@@ -56,7 +57,10 @@ export function hashOf(value: unknown): string {
   return createHash('sha256').update(JSON.stringify(value)).digest('hex');
 }
 
-/** The digests of a store's logs, which are the same for every engine. @param survey made with `digest` */
+/**
+ * The digests of a store's logs, which are the same for every engine.
+ * @param survey made with `digest`
+ */
 export function logsIn(survey: StoreSurvey): PlannedLog[] {
   return survey.partitions.map(
     ({ partitionId, hardState, base, compactedIndex, lastIndex, digest }) => ({

@@ -1,4 +1,5 @@
-// Says what a recovery keeps and what it may lose; pure. It calls a partition complete only where Raft proves that.
+// Says what a recovery keeps and what it may lose; pure. It calls a partition complete only where
+// Raft proves that.
 
 import type { Hashes } from '../../cluster/hash-ranges.ts';
 import { isBorrowed, machinePart, partOf } from '../../node/shared/formats/snapshot-descriptor.ts';
@@ -17,7 +18,10 @@ import { isOlderCopy, type Survivor } from './survivors.ts';
 export interface Prospect {
   readonly partitionId: PartitionId;
   readonly range: Hashes | undefined;
-  /** `complete`: it has every acknowledged write. `uncertain`: the last ones may be lost. `lost`: it begins empty. */
+  /**
+   * `complete`: it has every acknowledged write. `uncertain`: the last ones may be lost. `lost`: it
+   * begins empty.
+   */
   readonly outcome: 'complete' | 'uncertain' | 'lost';
   /** The survivor whose log is taken. */
   readonly nodeId: NodeId | undefined;
@@ -67,7 +71,10 @@ function isFinal({ replica, throughIndex }: Stage): boolean {
   return throughIndex === replica.last.index && replica.steps.at(-1)?.step.kind !== 'seal';
 }
 
-/** Whether the survivors could have elected this log, under every set of voters that may be in force (§5.4.1). */
+/**
+ * Whether the survivors could have elected this log, under every set of voters that may be in force
+ * (§5.4.1).
+ */
 function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
   const granted = replicasOf(survivors, stage.replica.partitionId)
     .filter(({ replica }) => !isDamaged(replica) && compareEnds(stage.replica, replica) >= 0)

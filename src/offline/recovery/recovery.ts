@@ -1,5 +1,5 @@
-// Makes a new cluster of what the survivors of an old one have (docs/internals/storage.md#recovery). directories.ts does the work
-// with files.
+// Makes a new cluster of what the survivors of an old one have
+// (docs/internals/storage.md#recovery). directories.ts does the work with files.
 
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';

@@ -1,5 +1,6 @@
-// Summarises one replica of a surviving node from the items of its store: how far its log is intact, and what it says about
-// splits, merges and members. Memory does not grow with the number of writes.
+// Summarises one replica of a surviving node from the items of its store: how far its log is
+// intact, and what it says about splits, merges and members. Memory does not grow with the number
+// of writes.
 
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { stepIn } from '../../node/replica/ranges/fence.ts';
@@ -57,7 +58,10 @@ export interface Replica {
   }[];
   /** Entries after `last` are damaged or missing. */
   isCut: boolean;
-  /** Entries below the base are damaged or missing. Without a state machine, those entries were the data. */
+  /**
+   * Entries below the base are damaged or missing. Without a state machine, those entries were the
+   * data.
+   */
   hasEarlyGap: boolean;
   /** Damage of unknown extent: entries that were replaced may have come back. */
   isSuspect: boolean;
@@ -87,7 +91,10 @@ export function newReplica(partitionId: PartitionId): Replica {
   };
 }
 
-/** Takes the next item of this partition. @throws WAL_CORRUPT, WAL_VERSION its base cannot be decoded */
+/**
+ * Takes the next item of this partition.
+ * @throws WAL_CORRUPT, WAL_VERSION its base cannot be decoded
+ */
 export function addItem(replica: Replica, item: Exclude<StoreItem, { kind: 'metadata' }>): void {
   if (item.kind === 'hardState') {
     noteCommitted(replica, item.hardState.commitIndex);
@@ -150,7 +157,8 @@ function addEntry(replica: Replica, entry: Entry): void {
   replica.last = { index, term };
   const step = stepIn(entry);
   const isWritten = isWrite(entry);
-  // A leader appends neither a write nor a step while its log may hold a step that it has not applied (`replica/ranges/fence.ts`).
+  // A leader appends neither a write nor a step while its log may hold a step that it has not
+  // applied (`replica/ranges/fence.ts`).
   if (isWritten || step !== undefined) noteCommitted(replica, replica.steps.at(-1)?.index ?? 0);
   if (isWritten) replica.writtenAt = payloadTimestamp(entry);
   if (step !== undefined) replica.steps.push({ index, step, writtenAt: replica.writtenAt });

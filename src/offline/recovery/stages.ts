@@ -1,5 +1,6 @@
-// Lists the states that can be made of the survivors' logs, the best first; pure. A *stage* is a log up to its next committed
-// split or merge, or to its end. A step that is not known to be committed has no write after it, and is left out.
+// Lists the states that can be made of the survivors' logs, the best first; pure. A *stage* is a
+// log up to its next committed split or merge, or to its end. A step that is not known to be
+// committed has no write after it, and is left out.
 
 import { isRetired } from '../../cluster/partition-map.ts';
 import { isBorrowed } from '../../node/shared/formats/snapshot-descriptor.ts';
@@ -31,7 +32,10 @@ export interface Stage extends Prefix {
   readonly writtenAt: Timestamp | undefined;
 }
 
-/** If two stages have the same key, the stage that comes first in the list has the later state of that key. */
+/**
+ * If two stages have the same key, the stage that comes first in the list has the later state of
+ * that key.
+ */
 export function stagesOf(survivors: readonly Survivor[]): Stage[] {
   const stages = survivors.flatMap((survivor) =>
     [...survivor.replicas.values()].flatMap((replica) =>
@@ -58,7 +62,8 @@ function compareStages(one: Stage, other: Stage): number {
     by(({ replica }) => replica.descriptor?.range?.sealedFor === undefined) ||
     by((stage) => !isSuspect(stage)) ||
     by(({ isClosed }) => isClosed) ||
-    // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced (§5.4.2).
+    // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced
+    // (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
     compareEnds(one.replica, other.replica) ||
     by(({ parent }) => parent === undefined) ||
@@ -92,7 +97,10 @@ export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): 
   return steps.filter(({ index }) => index > base.index && index <= throughIndex);
 }
 
-/** Logs that share an entry are equal up to it, so what one replica knows to be committed holds for the other replica too. */
+/**
+ * Logs that share an entry are equal up to it, so what one replica knows to be committed holds for
+ * the other replica too.
+ */
 function knownCommit(survivors: readonly Survivor[], replica: Replica): LogIndex {
   const shared = replicasOf(survivors, replica.partitionId).map(({ replica: other }) => {
     const index = Math.min(other.commitIndex, other.last.index, replica.last.index);
@@ -120,7 +128,10 @@ function isUsable({ hasState, last, descriptor }: Replica): boolean {
   return hasState && last.index > 0 && descriptor?.range?.isEmptied !== true;
 }
 
-/** Undefined if a log or state that the prefix needs is missing. The recursion ends because each call concerns an earlier step. */
+/**
+ * Undefined if a log or state that the prefix needs is missing. The recursion ends because each
+ * call concerns an earlier step.
+ */
 function prefixOf(
   survivors: readonly Survivor[],
   held: Held,
@@ -159,7 +170,10 @@ function parentOf(
   );
 }
 
-/** A stored final state, or else a log up to the seal. On `own`, which has the merge, the seal is the committed one. */
+/**
+ * A stored final state, or else a log up to the seal. On `own`, which has the merge, the seal is
+ * the committed one.
+ */
 function sourceOf(
   survivors: readonly Survivor[],
   own: Survivor,
@@ -192,7 +206,10 @@ export function isSuspect({ replica, parent, sources }: Prefix): boolean {
   return replica.isSuspect || [parent, ...sources.values()].some((each) => each && isSuspect(each));
 }
 
-/** Whether committed entries cannot be applied, because no survivor has the other partition of a split or merge. */
+/**
+ * Whether committed entries cannot be applied, because no survivor has the other partition of a
+ * split or merge.
+ */
 export function isStranded(survivors: readonly Survivor[], held: Held): boolean {
   return (
     isUsable(held.replica) && prefixOf(survivors, held, held.replica.commitIndex) === undefined

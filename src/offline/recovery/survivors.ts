@@ -1,4 +1,5 @@
-// Reads what the stores of surviving nodes have, checking every byte, and refuses those that do not belong together.
+// Reads what the stores of surviving nodes have, checking every byte, and refuses those that do not
+// belong together.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
@@ -44,7 +45,9 @@ interface Identity extends Admission {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
-  /** The start that the node would make next, and the last starts of the other nodes that it knows. */
+  /**
+   * The start that the node would make next, and the last starts of the other nodes that it knows.
+   */
   readonly start: MemberStart;
   readonly peerStarts: ReadonlyMap<NodeId, MemberStart>;
   readonly genesis: Genesis;
@@ -74,7 +77,10 @@ export async function survivorsIn(stores: readonly OldStore[]): Promise<Survivor
   return survivors.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
 }
 
-/** Whether another survivor knows a later state of this directory. It may then lack writes that it has acknowledged. */
+/**
+ * Whether another survivor knows a later state of this directory. It may then lack writes that it
+ * has acknowledged.
+ */
 export function isOlderCopy({ nodeId, start }: Survivor, survivors: readonly Survivor[]): boolean {
   return survivors.some(({ peerStarts }) => {
     const known = peerStarts.get(nodeId);

@@ -1,6 +1,6 @@
-// The items of a damaged store after its repair: damaged entries are replaced with those of the peers. Fetched entries
-// must match the stored ones: the indexes and terms must continue, and the last entry before the damage must be the
-// same.
+// The items of a damaged store after its repair: damaged entries are replaced with those of the
+// peers. Fetched entries must match the stored ones: the indexes and terms must continue, and the
+// last entry before the damage must be the same.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import {
@@ -18,7 +18,10 @@ import { type IndexRange, type PartitionNeed, refused } from './plan.ts';
 export interface PartitionRepair {
   readonly need: PartitionNeed;
   readonly peer: LogPeer;
-  /** Where the log ends after the repair, if everything after the replica's own commit index is replaced. */
+  /**
+   * Where the log ends after the repair, if everything after the replica's own commit index is
+   * replaced.
+   */
   readonly committed: { readonly index: LogIndex; readonly term: Term } | undefined;
 }
 

@@ -1,5 +1,5 @@
-// What a repair needs of the running peers of a damaged node, and the checks of the entries that they send. How a peer is
-// reached is up to the caller.
+// What a repair needs of the running peers of a damaged node, and the checks of the entries that
+// they send. How a peer is reached is up to the caller.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -24,7 +24,10 @@ export interface LogPeer {
     PartitionId,
     { readonly compactedIndex: LogIndex; readonly lastApplied: LogIndex }
   >;
-  /** Encoded runs that begin at `from` and stop before `end` or earlier, and the cluster that the peer belongs to now. */
+  /**
+   * Encoded runs that begin at `from` and stop before `end` or earlier, and the cluster that the
+   * peer belongs to now.
+   */
   readLog(
     partitionId: PartitionId,
     range: { readonly from: LogIndex; readonly end: LogIndex },
@@ -32,9 +35,11 @@ export interface LogPeer {
 }
 
 /**
- * Fetches entries `range.from … range.last` of a partition in contiguous parts, and checks their checksums.
+ * Fetches entries `range.from … range.last` of a partition in contiguous parts, and checks their
+ * checksums.
  *
- * @throws TRANSPORT_FAILED the peer does not answer, belongs to another cluster, or sends damaged data
+ * @throws TRANSPORT_FAILED the peer does not answer, belongs to another cluster, or sends damaged
+ *   data
  */
 export async function* fetchEntries(
   peer: LogPeer,

@@ -1,8 +1,9 @@
-// Decides what a repair of a damaged store may do, before anything is fetched or written. docs/internals/storage.md#repair has
-// the proof. Committed entries are the same on every replica, so those up to the replica's own commit index are
-// replaced one by one. If anything after it is damaged, everything after it is replaced with what the cluster has
-// committed, and only if the new log is at least as up to date as the old one (§5.4.1), because the replica may have
-// acknowledged those entries. A lost vote cannot be repaired.
+// Decides what a repair of a damaged store may do, before anything is fetched or written.
+// docs/internals/storage.md#repair has the proof. Committed entries are the same on every replica,
+// so those up to the replica's own commit index are replaced one by one. If anything after it is
+// damaged, everything after it is replaced with what the cluster has committed, and only if the new
+// log is at least as up to date as the old one (§5.4.1), because the replica may have acknowledged
+// those entries. A lost vote cannot be repaired.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -26,8 +27,8 @@ export interface PartitionNeed {
   /** Damaged entries up to `commitIndex`, ascending and not adjacent. */
   readonly ranges: readonly IndexRange[];
   /**
-   * Set if something after `commitIndex` is damaged: the highest term and index that the log may have ended with.
-   * `lastIndex` is undefined if the store does not tell.
+   * Set if something after `commitIndex` is damaged: the highest term and index that the log may
+   * have ended with. `lastIndex` is undefined if the store does not tell.
    */
   readonly end: { readonly term: Term; readonly lastIndex: LogIndex | undefined } | undefined;
 }
@@ -137,7 +138,10 @@ interface LogEnd {
   readonly index: LogIndex;
 }
 
-/** Whether a log which ends with the entry `committed` is at least as up to date as the damaged one (§5.4.1). */
+/**
+ * Whether a log which ends with the entry `committed` is at least as up to date as the damaged one
+ * (§5.4.1).
+ */
 export function isUpToDate({ end }: PartitionNeed, committed: LogEnd): boolean {
   if (end === undefined || committed.term > end.term) return true;
   const { term, lastIndex = Number.POSITIVE_INFINITY } = end;

@@ -1,6 +1,6 @@
 // Repairs the store of a stopped node with entries that its peers have committed. The repaired
-// store is created beside the damaged one, checked, and moved to its place at the very end. The damaged one is kept
-// under another name. plan.ts decides what may be repaired.
+// store is created beside the damaged one, checked, and moved to its place at the very end. The
+// damaged one is kept under another name. plan.ts decides what may be repaired.
 
 import { rename } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -132,7 +132,10 @@ async function newEnd(
   return committed;
 }
 
-/** Finds the first merge whose source this store lacks. The node could not apply that entry; with a log that ends before it, the node asks its leader for a snapshot. */
+/**
+ * Finds the first merge whose source this store lacks. The node could not apply that entry; with a
+ * log that ends before it, the node asks its leader for a snapshot.
+ */
 async function firstMergeWithoutSource(
   { need, peer }: Fetching,
   states: WalReport['states'],
@@ -200,7 +203,10 @@ function repairText({ need, peer, committed }: PartitionRepair): string {
   return `partition ${partitionId}: ${parts.join(', ')} (from ${peer.nodeId})`;
 }
 
-/** Renames the damaged store and moves the new one to its place. Returns the new name of the damaged one. */
+/**
+ * Renames the damaged store and moves the new one to its place. Returns the new name of the damaged
+ * one.
+ */
 async function swap(target: string, draft: string): Promise<string> {
   const names = (await namesIn(dirname(target))) ?? [];
   const base = target.slice(dirname(target).length + 1);

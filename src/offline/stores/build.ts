@@ -1,5 +1,6 @@
-// How the tools create a store: in a temporary directory, marked as unfinished until everything is written, read again
-// and compared. If a tool is interrupted, it leaves nothing that a node could mistake for its log.
+// How the tools create a store: in a temporary directory, marked as unfinished until everything is
+// written, read again and compared. If a tool is interrupted, it leaves nothing that a node could
+// mistake for its log.
 
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -20,8 +21,8 @@ import type { WalEngine } from './engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
 
 /**
- * Creates a store of `engine` from `items` in the new directory `draft`. When it resolves, the store is complete and
- * durable.
+ * Creates a store of `engine` from `items` in the new directory `draft`. When it resolves, the
+ * store is complete and durable.
  *
  * @param check compares what was read back, and returns the problems
  * @throws INVALID_ARGUMENT the directory exists: an earlier run was interrupted
@@ -30,7 +31,10 @@ import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
 export async function buildStore(build: {
   readonly engine: WalEngine;
   readonly draft: string;
-  /** The store from which the bases come. Their snapshots are copied as well. Or a function that writes them. */
+  /**
+   * The store from which the bases come. Their snapshots are copied as well. Or a function that
+   * writes them.
+   */
   readonly source: string | ((snapshots: SnapshotStore) => Promise<void>);
   readonly items: AsyncIterable<StoreItem>;
   readonly check: (survey: StoreSurvey) => readonly string[];
@@ -95,7 +99,10 @@ export function namesIn(path: string): Promise<readonly string[] | undefined> {
   return unlessMissing(readdir(path));
 }
 
-/** The differences between two stores, in words. Only the division of the entries into runs may differ. */
+/**
+ * The differences between two stores, in words. Only the division of the entries into runs may
+ * differ.
+ */
 export function differences(expected: StoreSurvey, found: StoreSurvey): string[] {
   const problems: string[] = [];
   if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
@@ -142,7 +149,10 @@ function metadataText({ metadata }: StoreSurvey): string {
   );
 }
 
-/** Treats absent records and their default values as equal, because engines differ in what they store. */
+/**
+ * Treats absent records and their default values as equal, because engines differ in what they
+ * store.
+ */
 export function partitionText(partition: SurveyedPartition): string {
   const { byteLength: _bytes, hardState, base, ...rest } = partition;
   return JSON.stringify([

@@ -1,4 +1,5 @@
-// What a node would find at its data directory. The log store is never opened, and nothing is written.
+// What a node would find at its data directory. The log store is never opened, and nothing is
+// written.
 
 import { lstatSync } from 'node:fs';
 import { access, constants } from 'node:fs/promises';

@@ -1,5 +1,5 @@
-// The durable engines by name, and how the tools open a store of any of them: for reading only, and locked so that no
-// node can open it.
+// The durable engines by name, and how the tools open a store of any of them: for reading only, and
+// locked so that no node can open it.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';

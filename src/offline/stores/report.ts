@@ -16,7 +16,9 @@ export interface WalReport {
   readonly states: ReadonlyMap<PartitionId, BaseFacts>;
 }
 
-/** Surveys the store. Invalid metadata, incomplete snapshots and missing votes count as damage, too. */
+/**
+ * Surveys the store. Invalid metadata, incomplete snapshots and missing votes count as damage, too.
+ */
 export async function reportOf(
   store: ClosedStore,
   options: { readonly digest?: boolean; readonly progress?: (entryCount: number) => void } = {},
@@ -36,8 +38,9 @@ export async function reportOf(
 }
 
 /**
- * Partitions of the node whose hard state is missing or older than their log. If a whole file is lost, no checksum is
- * wrong. But a node writes every partition with the map that names it, and never an entry before its term.
+ * Partitions of the node whose hard state is missing or older than their log. If a whole file is
+ * lost, no checksum is wrong. But a node writes every partition with the map that names it, and
+ * never an entry before its term.
  */
 function missingVotes(
   { partitions, damages }: StoreSurvey,

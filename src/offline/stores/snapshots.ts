@@ -1,5 +1,5 @@
-// Checks the snapshots that belong to the bases of a closed store. A node reads a snapshot only when it needs it; the
-// tools read all of them completely. Nothing is written.
+// Checks the snapshots that belong to the bases of a closed store. A node reads a snapshot only
+// when it needs it; the tools read all of them completely. Nothing is written.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
@@ -26,7 +26,8 @@ export async function* withBasesNoted(
 }
 
 /**
- * What the readable bases of the store in `path` say, and the damaged places of bases and snapshots.
+ * What the readable bases of the store in `path` say, and the damaged places of bases and
+ * snapshots.
  *
  * @throws WAL_FAILED one cannot be read
  * @throws WAL_VERSION a base has a newer version

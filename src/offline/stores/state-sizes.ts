@@ -1,4 +1,5 @@
-// The sizes of the states in a closed data directory, by the names and lengths of its snapshot files. None of them is opened.
+// The sizes of the states in a closed data directory, by the names and lengths of its snapshot
+// files. None of them is opened.
 
 import { readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -7,7 +8,10 @@ import { snapshotFileOf } from '../../wal/closed/snapshot-copy.ts';
 import { unlessMissing } from '../../wal/files/files.ts';
 import { finishedEnd } from '../../wal/snapshots/snapshot-files.ts';
 
-/** The newest snapshot of each partition that holds keys, largest first. @throws an error of the file system */
+/**
+ * The newest snapshot of each partition that holds keys, largest first.
+ * @throws an error of the file system
+ */
 export async function storedStates(data: string): Promise<StateSize[]> {
   const directory = dirname(join(data, snapshotFileOf('any')));
   const names = (await unlessMissing(readdir(directory))) ?? [];

@@ -1,5 +1,5 @@
-// `kommander certs dev`: writes an authority and certificates signed by it, so that a cluster can be tried with mutual TLS.
-// Existing files are kept and used; nothing is ever overwritten.
+// `kommander certs dev`: writes an authority and certificates signed by it, so that a cluster can
+// be tried with mutual TLS. Existing files are kept and used; nothing is ever overwritten.
 
 import {
   createPrivateKey,
@@ -27,11 +27,14 @@ export interface CertificateOrder {
   /** Node ids. `ca` and `client` are names of other files. */
   readonly nodes: readonly string[];
   /**
-   * Host names and IP addresses of the nodes, for programs that check them, such as browsers and curl. A host name that is
-   * also the id of a node is only added to the certificate of that node.
+   * Host names and IP addresses of the nodes, for programs that check them, such as browsers and
+   * curl. A host name that is also the id of a node is only added to the certificate of that node.
    */
   readonly hosts: readonly string[];
-  /** Days until the certificates of nodes and the client expire: 1 … 3650 (default 365). The authority has 3650. */
+  /**
+   * Days until the certificates of nodes and the client expire: 1 … 3650 (default 365). The
+   * authority has 3650.
+   */
   readonly days?: number;
   /** When they become valid (default: the clock of this machine). */
   readonly clock?: Pick<Clock, 'wallMs'>;
@@ -52,10 +55,12 @@ const daysMax = 3_650;
 const clockSlackMs = 3_600_000;
 
 /**
- * Writes `ca.pem`, `ca.key`, and `NAME.pem`, `NAME.key` for every node and for `client` where they are missing. Only the owner
- * can read the keys. Returns the authority's certificate first, then those of the nodes and the client.
+ * Writes `ca.pem`, `ca.key`, and `NAME.pem`, `NAME.key` for every node and for `client` where they
+ * are missing. Only the owner can read the keys. Returns the authority's certificate first, then
+ * those of the nodes and the client.
  *
- * @throws INVALID_OPTION a value is not valid, the directory cannot be used, or the existing files do not match
+ * @throws INVALID_OPTION a value is not valid, the directory cannot be used, or the existing files
+ *   do not match
  */
 export async function writeCertificates(
   order: CertificateOrder,

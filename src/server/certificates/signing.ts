@@ -1,5 +1,6 @@
-// Makes one X.509 certificate: its fields and its signature. Node.js can read certificates but not make them. The package that
-// writes their fields is loaded only when the first certificate is made.
+// Makes one X.509 certificate: its fields and its signature. Node.js can read certificates but not
+// make them. The package that writes their fields is loaded only when the first certificate is
+// made.
 
 import { createHash, type KeyObject, sign, type X509Certificate } from 'node:crypto';
 import type { Certificate, Extension, Name } from '@peculiar/asn1-x509';
@@ -104,7 +105,10 @@ function extensionsOf(library: Asn1Library, content: CertificateContent): Extens
   ];
 }
 
-/** Names the issuer's key as the issuer's own certificate does, if it does: another program may have made it. */
+/**
+ * Names the issuer's key as the issuer's own certificate does, if it does: another program may have
+ * made it.
+ */
 function authorityKeyIdentifier(
   library: Asn1Library,
   issuer: Certificate | undefined,
@@ -136,7 +140,10 @@ function digest(bytes: Uint8Array): Buffer {
   return createHash('sha256').update(bytes).digest();
 }
 
-/** Keys are drawn at random and used once, so their digest is a number that no other certificate has. */
+/**
+ * Keys are drawn at random and used once, so their digest is a number that no other certificate
+ * has.
+ */
 function serialNumberOf(spki: Uint8Array): ArrayBuffer {
   const number = digest(spki).subarray(0, 16);
   // A positive number without leading zeros, as DER requires.

@@ -1,4 +1,5 @@
-// Checks the arguments and options that several client commands have. A bad one ends the command before any request.
+// Checks the arguments and options that several client commands have. A bad one ends the command
+// before any request.
 
 import * as v from 'valibot';
 import type { KommanderError } from '../../base/errors.ts';

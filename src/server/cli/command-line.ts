@@ -20,7 +20,10 @@ export async function runCommandLine(argv: readonly string[], entryFile: string)
   }
 }
 
-/** Moves `--url` and `--profile` behind the command, so that `kommander --profile prod` can be an alias. */
+/**
+ * Moves `--url` and `--profile` behind the command, so that `kommander --profile prod` can be an
+ * alias.
+ */
 function commandFirst(words: readonly string[]): string[] {
   const rest = [...words];
   const leading: string[] = [];

@@ -34,7 +34,10 @@ export function examplesText(examples: CommandText['examples']): string {
   return `\nExamples:\n${texts.join('\n\n')}`;
 }
 
-/** Adds a command with the options that name a cluster. `targetOf` reads them, also for the commands below this one. */
+/**
+ * Adds a command with the options that name a cluster. `targetOf` reads them, also for the commands
+ * below this one.
+ */
 export function addClusterCommand(parent: Command, text: CommandText): Command {
   const command = addCommand(parent, text);
   const { url, profile } = clientVariables;
@@ -69,7 +72,10 @@ export function jsonOption(): Option {
 
 const tableChoices = new WeakMap<Option, readonly string[]>();
 
-/** Adds the options of a table, which checks their values itself. Each of the `headings` is printed above the option that its key names. */
+/**
+ * Adds the options of a table, which checks their values itself. Each of the `headings` is printed
+ * above the option that its key names.
+ */
 export function addOptions(
   command: Command,
   table: OptionTable,

@@ -1,5 +1,6 @@
-// The tree of commands, under the headings of the help. To add one, declare it with `command.ts` and list it here. What it needs
-// for its work it imports in its action, so that the other commands start quickly.
+// The tree of commands, under the headings of the help. To add one, declare it with `command.ts`
+// and list it here. What it needs for its work it imports in its action, so that the other commands
+// start quickly.
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';

@@ -1,6 +1,6 @@
-// How long a partition could not be written. Measured from outside, by its users: the longest time between two
-// acknowledged writes of one partition while writers were trying all the time. It is an upper bound of the time
-// without a leader, and what a user of the cluster feels.
+// How long a partition could not be written. Measured from outside, by its users: the longest time
+// between two acknowledged writes of one partition while writers were trying all the time. It is an
+// upper bound of the time without a leader, and what a user of the cluster feels.
 
 export class Availability {
   readonly #lastMs = new Map<number, number>();

@@ -1,5 +1,5 @@
-// The demo's judgement: what a linearizable read may return after a history of outcomes, what counts as unavailable,
-// and what counts as a change of leader.
+// The demo's judgement: what a linearizable read may return after a history of outcomes, what
+// counts as unavailable, and what counts as a change of leader.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// The demo's cluster: starts, kills, restarts and stops its processes, and asks them for their status twice a second to see
-// which node leads which partition and whether all are healthy.
+// The demo's cluster: starts, kills, restarts and stops its processes, and asks them for their
+// status twice a second to see which node leads which partition and whether all are healthy.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { StatusJson } from '../http/json/status.ts';
@@ -43,12 +43,18 @@ export class Cluster {
     return this.nodes.filter((node) => node.state === 'running');
   }
 
-  /** Nodes that get new connections, as behind a load balancer. Connections to a leaving node stay in use until a request fails. */
+  /**
+   * Nodes that get new connections, as behind a load balancer. Connections to a leaving node stay
+   * in use until a request fails.
+   */
   serving(): readonly NodeProcess[] {
     return this.running().filter(({ phase }) => phase === 'member');
   }
 
-  /** Every member runs, and each of its replicas knows its leader, agrees with the others about it, and has caught up. */
+  /**
+   * Every member runs, and each of its replicas knows its leader, agrees with the others about it,
+   * and has caught up.
+   */
   isHealthy(): boolean {
     const views = this.nodes
       .filter(({ phase }) => phase === 'member')
@@ -67,7 +73,8 @@ export class Cluster {
   }
 
   /**
-   * Resolves as soon as the cluster is healthy, or with false after `waitMs` or when `signal` fires.
+   * Resolves as soon as the cluster is healthy, or with false after `waitMs` or when `signal`
+   * fires.
    */
   becomesHealthy(waitMs: number, signal?: AbortSignal): Promise<boolean> {
     return waitUntil(() => this.isHealthy(), { waitMs, pollMs: 100, signal });
@@ -121,7 +128,9 @@ export class Cluster {
   }
 }
 
-/** @throws NO_LEADER the cluster did not become healthy; the message has the end of every node's log */
+/**
+ * @throws NO_LEADER the cluster did not become healthy; the message has the end of every node's log
+ */
 export async function mustBecomeHealthy(
   cluster: Cluster,
   waitMs: number,

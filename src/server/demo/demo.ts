@@ -1,5 +1,6 @@
-// `kommander demo`: a cluster of processes under load, whose leaders are killed or members changed on request, and at the end
-// the proof that nothing acknowledged was lost. This file has the order of events; the parts are in the files next to it.
+// `kommander demo`: a cluster of processes under load, whose leaders are killed or members changed
+// on request, and at the end the proof that nothing acknowledged was lost. This file has the order
+// of events; the parts are in the files next to it.
 
 import { randomInt } from 'node:crypto';
 import type { WriteStream } from 'node:tty';
@@ -30,7 +31,10 @@ import { type Pauses, splitAndSpread } from './splitting.ts';
 import { verify } from './verify.ts';
 
 const usualIds = ['a', 'b', 'c'] as const;
-/** Half of the default: on one machine there is no network to wait for, and a killed leader is missed sooner. */
+/**
+ * Half of the default: on one machine there is no network to wait for, and a killed leader is
+ * missed sooner.
+ */
 const electionTicks = 10;
 const healthyMsMax = 60_000;
 /** Milliseconds that a killed node stays away. */
@@ -135,7 +139,8 @@ function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: num
   const endpoints = ports.map(({ raft }) => `127.0.0.1:${raft}`);
   const isStatic = options.discovery === 'static';
   const partitions = ['--partitions', `${options.partitions}`];
-  // `--grow` and `--split` keep the default election timeout: a shorter one would hide part of a pause.
+  // `--grow` and `--split` keep the default election timeout: a shorter one would hide part of a
+  // pause.
   if (options.grow && at === 0) return ['--bootstrap-expect', '1', ...partitions];
   if (options.grow || at >= usualIds.length)
     return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
@@ -193,7 +198,10 @@ async function runLoad(run: Run, directory: string): Promise<number> {
   return summary.lost === 0 && run.failure === undefined ? 0 : 1;
 }
 
-/** Kills a leading node every `killLeaderEvery` seconds and restarts it; the next one only when the cluster is healthy again. */
+/**
+ * Kills a leading node every `killLeaderEvery` seconds and restarts it; the next one only when the
+ * cluster is healthy again.
+ */
 async function killLeaders(run: Run): Promise<void> {
   const { options, cluster, random, ending } = run;
   const { signal } = ending;
@@ -217,7 +225,10 @@ async function killLeaders(run: Run): Promise<void> {
   }
 }
 
-/** Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or when the change before is done. */
+/**
+ * Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or when the change
+ * before is done.
+ */
 async function rotateSecrets(run: Run): Promise<void> {
   const { options, security, ending } = run;
   const { signal } = ending;
@@ -267,8 +278,8 @@ function event(run: Run, text: string): void {
 }
 
 /**
- * The first signal ends the load, and so does a closed terminal or output; the summary follows. A second signal ends everything
- * at once. However this process ends, its nodes end too.
+ * The first signal ends the load, and so does a closed terminal or output; the summary follows. A
+ * second signal ends everything at once. However this process ends, its nodes end too.
  */
 function stopOnSignals(run: Run): Disposable {
   const { cluster, ending, screen } = run;

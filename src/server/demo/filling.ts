@@ -1,4 +1,5 @@
-// `demo --fill-mib`: data that is written before the load and never changed, so that snapshots, splits and merges have a size.
+// `demo --fill-mib`: data that is written before the load and never changed, so that snapshots,
+// splits and merges have a size.
 
 import { randomBytes } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';

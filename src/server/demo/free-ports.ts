@@ -1,4 +1,5 @@
-// Loopback ports for the nodes: the ones that the guides name when they are free, otherwise the next free set.
+// Loopback ports for the nodes: the ones that the guides name when they are free, otherwise the
+// next free set.
 
 import { createServer } from 'node:net';
 import { KommanderError } from '../../base/errors.ts';

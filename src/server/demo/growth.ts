@@ -1,5 +1,5 @@
-// `demo --grow`: four nodes join the first one, then the two oldest are removed. It uses only what an operator has: `serve
-// --join` and the HTTP API.
+// `demo --grow`: four nodes join the first one, then the two oldest are removed. It uses only what
+// an operator has: `serve --join` and the HTTP API.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';

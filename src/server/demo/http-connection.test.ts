@@ -1,4 +1,5 @@
-// The demo's HTTP client: replies in any pieces, and failures that know whether the request can have arrived.
+// The demo's HTTP client: replies in any pieces, and failures that know whether the request can
+// have arrived.
 
 import assert from 'node:assert/strict';
 import { createServer as createHttpServer } from 'node:http';

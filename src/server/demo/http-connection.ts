@@ -1,6 +1,7 @@
-// A minimal HTTP/1.1 client: one keep-alive connection, one request at a time, no pools and no streams. The load
-// generator shares the processors with three nodes, so it must be cheap. It knows whether a failed request
-// can have reached the server, which decides whether a write is indeterminate.
+// A minimal HTTP/1.1 client: one keep-alive connection, one request at a time, no pools and no
+// streams. The load generator shares the processors with three nodes, so it must be cheap. It knows
+// whether a failed request can have reached the server, which decides whether a write is
+// indeterminate.
 
 import { connect, type Socket } from 'node:net';
 
@@ -35,7 +36,10 @@ interface Pending {
   readonly reject: (failure: ConnectionFailure) => void;
 }
 
-/** A connection to one port of this machine; it connects when it is needed, and again after a failure. */
+/**
+ * A connection to one port of this machine; it connects when it is needed, and again after a
+ * failure.
+ */
 export class HttpConnection {
   readonly #port: number;
   readonly #timeoutMs: number;
@@ -130,7 +134,10 @@ function requestText({ method, path, body }: HttpRequest): string {
   return `${head}content-length: ${body.length}\r\n\r\n${body}`;
 }
 
-/** The reply, if it is complete. Supports only what our own server sends: a length, no chunks, no trailing bytes. */
+/**
+ * The reply, if it is complete. Supports only what our own server sends: a length, no chunks, no
+ * trailing bytes.
+ */
 function parseReply(text: string): HttpReply | 'incomplete' | 'malformed' {
   const headEnd = text.indexOf('\r\n\r\n');
   if (headEnd === -1) return 'incomplete';

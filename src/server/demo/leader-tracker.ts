@@ -1,5 +1,6 @@
-// Tracks which node leads which partition, from the status of the nodes, and counts the changes. When several nodes claim to lead a
-// partition, the one with the highest term counts (an old leader may not know yet).
+// Tracks which node leads which partition, from the status of the nodes, and counts the changes.
+// When several nodes claim to lead a partition, the one with the highest term counts (an old leader
+// may not know yet).
 
 export class LeaderTracker {
   readonly #leaders = new Map<number, { readonly term: number; readonly leader: string }>();

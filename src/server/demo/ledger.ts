@@ -1,11 +1,15 @@
-// What the writers know, and what must therefore be in the store. Every key has one writer, which writes one value
-// after the other, each with its own sequence number. A write is acknowledged (it is in the log at an index), failed
-// (certainly without effect) or indeterminate (it may have taken effect, or may still). From this follows exactly what a
-// linearizable read may return; anything else is a lost write.
+// What the writers know, and what must therefore be in the store. Every key has one writer, which
+// writes one value after the other, each with its own sequence number. A write is acknowledged (it
+// is in the log at an index), failed (certainly without effect) or indeterminate (it may have taken
+// effect, or may still). From this follows exactly what a linearizable read may return; anything
+// else is a lost write.
 
 import { assert } from '../../base/assert.ts';
 
-/** What a read found: the write's sequence number, and the index of the key's last write in the partition's log. */
+/**
+ * What a read found: the write's sequence number, and the index of the key's last write in the
+ * partition's log.
+ */
 export interface FoundWrite {
   readonly sequence: number;
   readonly index: number;
@@ -21,7 +25,9 @@ export interface KeyLedger {
   lastSequence: number;
   /** The last acknowledged write. */
   acknowledged: FoundWrite | undefined;
-  /** Sequence numbers of writes whose outcome is unknown, ascending. At most `indeterminateKeptMax`. */
+  /**
+   * Sequence numbers of writes whose outcome is unknown, ascending. At most `indeterminateKeptMax`.
+   */
   readonly indeterminate: number[];
 }
 
@@ -51,9 +57,9 @@ export function leaveOpen(ledger: KeyLedger, sequence: number): void {
 /**
  * Judges what a linearizable read returned that began after the ledger's last entry.
  *
- * The log orders all writes. Nothing that is older in the log than the acknowledged write may be found. What is found
- * at its index is that write itself; what is found behind it can only be an indeterminate write, of whatever sequence
- * number, since such a write may take effect late.
+ * The log orders all writes. Nothing that is older in the log than the acknowledged write may be
+ * found. What is found at its index is that write itself; what is found behind it can only be an
+ * indeterminate write, of whatever sequence number, since such a write may take effect late.
  *
  * @returns undefined when it is legal, otherwise what is wrong
  */
@@ -76,8 +82,9 @@ export function judge(ledger: KeyLedger, found: FoundWrite | undefined): string 
 }
 
 /**
- * Watches that the logs only grow: a write that begins after another one was acknowledged gets a higher index in the
- * same partition. A log that lost acknowledged entries breaks this even when every key was overwritten since.
+ * Watches that the logs only grow: a write that begins after another one was acknowledged gets a
+ * higher index in the same partition. A log that lost acknowledged entries breaks this even when
+ * every key was overwritten since.
  */
 export class LogOrder {
   readonly #lastIndexes = new Map<number, number>();

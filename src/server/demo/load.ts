@@ -1,5 +1,6 @@
-// The writers of the demo. Each owns a set of keys and writes them one after the other, reads some back linearizably,
-// and records every outcome. It uses any running node, and switches to another one when that fails.
+// The writers of the demo. Each owns a set of keys and writes them one after the other, reads some
+// back linearizably, and records every outcome. It uses any running node, and switches to another
+// one when that fails.
 
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -22,7 +23,9 @@ import {
 } from './ledger.ts';
 import type { NodeProcess } from './node-process.ts';
 
-/** Milliseconds without an answer after which a writer counts the outcome of a request as unknown. */
+/**
+ * Milliseconds without an answer after which a writer counts the outcome of a request as unknown.
+ */
 export const requestMsMax = 2_500;
 /** Milliseconds that a writer waits after a failure. */
 const backoffMs = 40;
@@ -40,7 +43,10 @@ export interface Load {
   /** Every key's history. */
   readonly ledgers: readonly KeyLedger[];
   readonly counts: LoadCounts;
-  /** Latency of acknowledged writes in microseconds: of the whole run, and since the table last looked. */
+  /**
+   * Latency of acknowledged writes in microseconds: of the whole run, and since the table last
+   * looked.
+   */
   readonly latency: RecordableHistogram;
   readonly recentLatency: RecordableHistogram;
   readonly availability: Availability;
@@ -49,7 +55,10 @@ export interface Load {
   readonly problems: string[];
   /** Why the first writes that were not acknowledged failed. */
   readonly failures: string[];
-  /** Writes each key without a pause, from before `change` until after it. @returns the longest time between two acknowledgements of one */
+  /**
+   * Writes each key without a pause, from before `change` until after it.
+   * @returns the longest time between two acknowledgements of one
+   */
   longestGapMs(keys: readonly string[], change: () => Promise<unknown>): Promise<number>;
   /** Ends the load; resolves when every writer has its last answer. */
   stop(): Promise<void>;
@@ -237,7 +246,9 @@ function newWriter(writer: number, keyCount: number): Writer {
   return { ledgers, connection: undefined, requestsLeft: 0 };
 }
 
-/** The writer's connection; to another node when it was time for that. Undefined when no node runs. */
+/**
+ * The writer's connection; to another node when it was time for that. Undefined when no node runs.
+ */
 function connectionOf(
   writer: Writer,
   cluster: Cluster,

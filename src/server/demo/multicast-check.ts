@@ -1,5 +1,5 @@
-// Checks that multicast works on the loopback interface, before the demo starts nodes that would wait for each other: two
-// discoveries have to find each other.
+// Checks that multicast works on the loopback interface, before the demo starts nodes that would
+// wait for each other: two discoveries have to find each other.
 
 import { randomBytes } from 'node:crypto';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -11,7 +11,8 @@ const interfaceAddress = '127.0.0.1';
 const hearMsMax = 5_000;
 
 /**
- * The `--discovery` of nodes that find each other on the loopback interface, under a name that no other run uses.
+ * The `--discovery` of nodes that find each other on the loopback interface, under a name that no
+ * other run uses.
  *
  * @throws DISCOVERY_FAILED multicast does not work on this machine
  */

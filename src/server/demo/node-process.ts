@@ -1,6 +1,6 @@
-// One node of the demo: a child process that runs `serve`. The child has a process group of its own, so that Ctrl-C reaches only the
-// demo, which then ends its nodes in order; and it stops when its standard input ends, so that it never outlives a
-// demo that was killed.
+// One node of the demo: a child process that runs `serve`. The child has a process group of its
+// own, so that Ctrl-C reaches only the demo, which then ends its nodes in order; and it stops when
+// its standard input ends, so that it never outlives a demo that was killed.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -27,7 +27,10 @@ export interface NodeProcessOptions {
 const readyMsMax = 60_000;
 const stopMsMax = 30_000;
 const logTailLines = 15;
-/** Small, so that a demo that runs for hours keeps a small log, and shows that compaction does no harm. */
+/**
+ * Small, so that a demo that runs for hours keeps a small log, and shows that compaction does no
+ * harm.
+ */
 const checkpointBytes = 4_194_304;
 
 export type NodeProcessState = 'stopped' | 'starting' | 'running' | 'ending';
@@ -56,7 +59,8 @@ export class NodeProcess {
   /**
    * Starts the process; resolves when it takes requests.
    *
-   * @throws INTERNAL_ERROR it ended or did not get ready in time; the message has the end of its log
+   * @throws INTERNAL_ERROR it ended or did not get ready in time; the message has the end of its
+   *   log
    */
   async start(): Promise<void> {
     const { nodeId, directory } = this.#options;
@@ -167,7 +171,10 @@ export class NodeProcess {
   }
 }
 
-/** The nodes get all their options as flags. Variables that the user has set for another server must not reach them. */
+/**
+ * The nodes get all their options as flags. Variables that the user has set for another server must
+ * not reach them.
+ */
 function environmentWithoutOptions(): NodeJS.ProcessEnv {
   const entries = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
   return Object.fromEntries(entries);

@@ -1,5 +1,6 @@
-// Authentication between the nodes of the demo: files in the directory of the run, and the flags of `serve` that name them. The
-// shared secret is changed while the nodes run, in an order in which all nodes always accept each other.
+// Authentication between the nodes of the demo: files in the directory of the run, and the flags of
+// `serve` that name them. The shared secret is changed while the nodes run, in an order in which
+// all nodes always accept each other.
 
 import { randomBytes } from 'node:crypto';
 import { renameSync, writeFileSync } from 'node:fs';

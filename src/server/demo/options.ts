@@ -1,4 +1,5 @@
-// The options of `kommander demo`: one row each, as those of `serve`. They are checked before anything is started.
+// The options of `kommander demo`: one row each, as those of `serve`. They are checked before
+// anything is started.
 
 import { checkDirectory } from '../input/written-file.ts';
 import { walNames } from '../options/serve.ts';

@@ -1,5 +1,5 @@
-// The text that the demo prints: the live table, the progress line without a terminal, and the summary. demo.ts decides where it
-// is printed.
+// The text that the demo prints: the live table, the progress line without a terminal, and the
+// summary. demo.ts decides where it is printed.
 
 import type { RecordableHistogram } from 'node:perf_hooks';
 import type { Cluster } from './cluster.ts';
@@ -29,7 +29,10 @@ export interface Summary {
   readonly pausesMs?: Pauses;
 }
 
-/** The summary of a load that has ended after `loadMs`; `lost` counts what reading everything at the end found too. */
+/**
+ * The summary of a load that has ended after `loadMs`; `lost` counts what reading everything at the
+ * end found too.
+ */
 export function summaryOf(
   load: Load,
   ended: { readonly loadMs: number; readonly leaderChanges: number; readonly lostAtEnd: number },

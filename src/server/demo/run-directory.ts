@@ -1,5 +1,5 @@
-// The data directory of a run of the demo. Every run makes a new one. The last one is kept for inspection; earlier ones are removed
-// when a new run begins, so that the disk does not fill.
+// The data directory of a run of the demo. Every run makes a new one. The last one is kept for
+// inspection; earlier ones are removed when a new run begins, so that the disk does not fill.
 
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';

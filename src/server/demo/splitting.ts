@@ -1,5 +1,6 @@
-// `demo --split`: one partition on three nodes becomes many on five. Around each split, merge and moved leader, an extra writer
-// for each range concerned measures how long that range takes no writes. It uses only the HTTP API.
+// `demo --split`: one partition on three nodes becomes many on five. Around each split, merge and
+// moved leader, an extra writer for each range concerned measures how long that range takes no
+// writes. It uses only the HTTP API.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';

@@ -1,5 +1,6 @@
-// The final check of a run: every key is read linearizably and compared with its ledger. A read without an answer is repeated
-// through another node. A key that cannot be read at all counts as lost.
+// The final check of a run: every key is read linearizably and compared with its ledger. A read
+// without an answer is repeated through another node. A key that cannot be read at all counts as
+// lost.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Cluster } from './cluster.ts';

@@ -1,5 +1,5 @@
-// Checks the certificate files of a node beyond what its start does: when the certificate, its intermediates and its
-// authority expire, and whether that authority has signed it at all.
+// Checks the certificate files of a node beyond what its start does: when the certificate, its
+// intermediates and its authority expire, and whether that authority has signed it at all.
 
 import type { X509Certificate } from 'node:crypto';
 import { isKommanderError } from '../../base/errors.ts';

@@ -25,7 +25,9 @@ export type CheckName = (typeof checkNames)[number];
 
 export interface Check {
   readonly name: CheckName;
-  /** `failed`: the node does not start, or does not work. `warning`: it works badly, or will stop. */
+  /**
+   * `failed`: the node does not start, or does not work. `warning`: it works badly, or will stop.
+   */
   readonly verdict: 'ok' | 'warning' | 'failed' | 'unchecked';
   /** What was measured, or why nothing was. */
   readonly found: string;

@@ -1,4 +1,5 @@
-// Judges whether the cluster that peers describe would take a node with these options and this directory.
+// Judges whether the cluster that peers describe would take a node with these options and this
+// directory.
 
 import { listed, twoVotersAdvice, twoVotersText } from '../../base/wording.ts';
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
@@ -42,7 +43,10 @@ export function judgeCluster(
     : ok('cluster', `${answer.nodeId} has no cluster yet, and its options agree`);
 }
 
-/** Warns of two voters, for a node that does not run. The roster of a peer is more recent than the options, which only describe a new cluster. */
+/**
+ * Warns of two voters, for a node that does not run. The roster of a peer is more recent than the
+ * options, which only describe a new cluster.
+ */
 export function judgeSize(
   options: ServeOptions,
   answers: readonly Heard[],

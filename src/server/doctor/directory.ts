@@ -1,5 +1,6 @@
-// Checks a data directory and its disk. The log store is never opened and no directory is created; the one thing that is
-// written is a small file for timing syncs, and only while no process has the store open.
+// Checks a data directory and its disk. The log store is never opened and no directory is created;
+// the one thing that is written is a small file for timing syncs, and only while no process has the
+// store open.
 
 import { open, rm, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';

@@ -1,5 +1,6 @@
-// Checks a node on its machine, from the options of `serve`. If it turns out to be running, what only the node can measure is
-// taken from its report; files and credentials are still checked as its next start would find them.
+// Checks a node on its machine, from the options of `serve`. If it turns out to be running, what
+// only the node can measure is taken from its report; files and credentials are still checked as
+// its next start would find them.
 
 import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -170,7 +171,10 @@ function reachable(endpoint: string): string {
   return formatEndpoint({ host: host.includes(':') ? '::1' : '127.0.0.1', port });
 }
 
-/** The node's own report replaces a local check of the same name, except for failures that would prevent its next start. */
+/**
+ * The node's own report replaces a local check of the same name, except for failures that would
+ * prevent its next start.
+ */
 function merged(local: readonly Check[], reported: readonly Check[]): Check[] {
   const isRefused = local.some(({ name, verdict }) => name === 'peers' && verdict === 'failed');
   const told = reported.filter(({ name, verdict }) =>

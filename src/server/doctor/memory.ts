@@ -1,5 +1,5 @@
-// Checks the memory of a node: before its start by the limits of this process and the stored snapshots, and afterwards by its
-// own report.
+// Checks the memory of a node: before its start by the limits of this process and the stored
+// snapshots, and afterwards by its own report.
 
 import { freemem, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
@@ -16,8 +16,8 @@ const mib = 1_048_576;
 /** About the resident memory of a server that has only restored its snapshots. */
 const leastNeed = { baseBytes: 96 * mib, perStoredByte: 1.1 } as const;
 /**
- * The resident memory with filled caches, with what the allocator keeps after large requests, and with a log that has added as much again,
- * which is when the next checkpoint comes.
+ * The resident memory with filled caches, with what the allocator keeps after large requests, and
+ * with a log that has added as much again, which is when the next checkpoint comes.
  */
 const likelyNeed = { baseBytes: 240 * mib, perStoredByte: 2.2 } as const;
 
@@ -60,7 +60,10 @@ export async function checkMemory(options: ServeOptions, state: DirectoryState):
   }
 }
 
-/** V8 collects garbage by its own limit, so a heap that is too large outgrows the memory without holding any data. */
+/**
+ * V8 collects garbage by its own limit, so a heap that is too large outgrows the memory without
+ * holding any data.
+ */
 export function judgeHeap({ heapBytes, memoryBytes }: MemoryLimits): Check {
   const found = `a heap of ${sizeText(heapBytes)} in ${sizeText(memoryBytes)} of memory, as this shell has them`;
   if (heapBytes <= memoryShares.residentFull * memoryBytes) return ok('memory', found);
@@ -73,7 +76,9 @@ export function judgeHeap({ heapBytes, memoryBytes }: MemoryLimits): Check {
   );
 }
 
-/** Whether the stored snapshots fit. What the log has added since is not known without reading it. */
+/**
+ * Whether the stored snapshots fit. What the log has added since is not known without reading it.
+ */
 export function judgeRoom(states: readonly StateSize[], limits: MemoryLimits): Check {
   const { availableBytes, quotaBytes = Infinity } = limits;
   const storedBytes = states.reduce((sum, { stateBytes }) => sum + stateBytes, 0);

@@ -1,4 +1,5 @@
-// Judges what other nodes replied: whether they are reached and accept the credentials, their clocks and their releases.
+// Judges what other nodes replied: whether they are reached and accept the credentials, their
+// clocks and their releases.
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
@@ -10,7 +11,10 @@ import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, warning } from './check.ts';
 import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';
 
-/** A list of first members may still name nodes that have left or moved. What happens at their old addresses does not count. */
+/**
+ * A list of first members may still name nodes that have left or moved. What happens at their old
+ * addresses does not count.
+ */
 export function withoutFormer(replies: readonly Reply[]): readonly Reply[] {
   const [roster] = replies
     .flatMap(({ nodeId, answer }) =>
@@ -51,7 +55,10 @@ function releaseText(release: string, generation: number): string {
   return `${release} (generation ${generation})`;
 }
 
-/** @param hasMajority whether this node and the nodes that accept it are a majority; then a refusal is the fault of the other side */
+/**
+ * @param hasMajority whether this node and the nodes that accept it are a majority; then a refusal
+ *   is the fault of the other side
+ */
 function judgeReply(
   options: ServeOptions,
   { nodeId, endpoint, answer, tookMs }: Reply,
@@ -98,7 +105,10 @@ function judgeError(
   );
 }
 
-/** The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell are never contacted. */
+/**
+ * The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell
+ * are never contacted.
+ */
 export function givenPeers({ nodeId: own, advertise, members, join }: ServeOptions): Address[] {
   if (typeof join === 'object')
     return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));

@@ -24,7 +24,10 @@ export async function checkPorts(options: ServeOptions): Promise<Check[]> {
   return checks;
 }
 
-/** A node whose peers are on other machines needs more than a loopback address, unless a proxy stands in between. */
+/**
+ * A node whose peers are on other machines needs more than a loopback address, unless a proxy
+ * stands in between.
+ */
 export function checkLoopback(options: ServeOptions, peers: readonly string[]): Check[] {
   const distant = peers.find((endpoint) => !isLoopback(endpoint));
   const option = (['listen', 'advertise'] as const).find((name) => isLoopback(options[name]));

@@ -1,4 +1,5 @@
-// Checks a running node by what it reports over its HTTP API. It measures nothing itself, and asks no other node.
+// Checks a running node by what it reports over its HTTP API. It measures nothing itself, and asks
+// no other node.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { durationText, listed, twoVotersAdvice, twoVotersIn } from '../../base/wording.ts';

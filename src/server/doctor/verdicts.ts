@@ -1,4 +1,5 @@
-// Judges measured values, whether this process took them or a running node. The thresholds are those of `explain`.
+// Judges measured values, whether this process took them or a running node. The thresholds are
+// those of `explain`.
 
 import { isNearlyFull, thresholds } from '../../base/thresholds.ts';
 import { durationText, listed, sizeText, timeText } from '../../base/wording.ts';

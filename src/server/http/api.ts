@@ -1,6 +1,6 @@
-// The HTTP server of one node: its connections, its start and its end. Requests that are being worked on when it closes are
-// answered, and new ones refused. What the API answers is in routes.ts, who may ask is decided in guard.ts, and the
-// contract is docs/reference/http-api.md.
+// The HTTP server of one node: its connections, its start and its end. Requests that are being
+// worked on when it closes are answered, and new ones refused. What the API answers is in
+// routes.ts, who may ask is decided in guard.ts, and the contract is docs/reference/http-api.md.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
@@ -54,12 +54,19 @@ export interface HttpApiOptions {
 export interface HttpApi {
   /** Where the API listens. */
   readonly endpoint: Endpoint;
-  /** Begins to serve the node; until then everything but `/healthz` is answered with SERVER_STARTING. */
+  /**
+   * Begins to serve the node; until then everything but `/healthz` is answered with
+   * SERVER_STARTING.
+   */
   attach(service: KeyValueService): void;
-  /** Reads other credentials of the same kinds, and returns the function that puts them to use. @throws INVALID_OPTION */
+  /**
+   * Reads other credentials of the same kinds, and returns the function that puts them to use.
+   * @throws INVALID_OPTION
+   */
   prepare(credentials: Pick<HttpApiOptions, 'tokens' | 'tls'>): Promise<() => void>;
   /**
-   * Refuses new connections and requests from now on; resolves when pending requests are answered, or after `waitMs`.
+   * Refuses new connections and requests from now on; resolves when pending requests are answered,
+   * or after `waitMs`.
    */
   drain(waitMs: number): Promise<void>;
   /** Closes every connection. Idempotent. */
@@ -266,12 +273,15 @@ function answerInvalidRequest(
   error: NodeJS.ErrnoException,
   socket: Socket,
 ): void {
-  // The parser fails at every piece of what follows, and a client that is still sending must get its answer too.
+  // The parser fails at every piece of what follows, and a client that is still sending must get
+  // its answer too.
   const isDiscarded = socket.writableEnded && error.code?.startsWith('HPE_');
   if (isDiscarded && socket.bytesRead <= limits.unauthenticatedBytesDiscardedMax) return;
-  // Browsers and load balancers open connections in advance, and would mistake an error that is sent now for the answer to their next request.
+  // Browsers and load balancers open connections in advance, and would mistake an error that is
+  // sent now for the answer to their next request.
   const hasBegun = socket.bytesRead > 0;
-  // A client that waits would mistake the error for the answer to its earlier request, which may be a write.
+  // A client that waits would mistake the error for the answer to its earlier request, which may be
+  // a write.
   const isAwaited = routes.isAnswering(socket);
   if (error.code === 'ECONNRESET' || !socket.writable || isAwaited || !hasBegun) {
     socket.destroy();

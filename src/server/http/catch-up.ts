@@ -1,6 +1,7 @@
-// Whether the replicas of a server have caught up since its start. Knowing a leader is not enough for a rolling update: if the
-// next node stops while this one lags, writes wait for it. One linearizable read per replica is the proof. Later lag is
-// judged by the node, which compares itself with its peers (`NodeStatus.lagging`).
+// Whether the replicas of a server have caught up since its start. Knowing a leader is not enough
+// for a rolling update: if the next node stops while this one lags, writes wait for it. One
+// linearizable read per replica is the proof. Later lag is judged by the node, which compares
+// itself with its peers (`NodeStatus.lagging`).
 
 import { isKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
@@ -10,7 +11,10 @@ import type { Clock, KommanderNode, PartitionId } from '../../index.ts';
 export const catchUpReadsMax = 256;
 /** Milliseconds of pause after each page of partitions. */
 const pauseMs = 50;
-/** Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes caches names. */
+/**
+ * Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes
+ * caches names.
+ */
 export const foundMsMax = 60_000;
 const foundPauseMs = 250;
 
@@ -33,7 +37,9 @@ export function newCatchUp(node: KommanderNode): CatchUp {
   return { behind: new Set(node.partitionIds()), isFound: false };
 }
 
-/** Keeps `catchUp` up to date until nothing is left, or the node has stopped. Rejects only on a bug. */
+/**
+ * Keeps `catchUp` up to date until nothing is left, or the node has stopped. Rejects only on a bug.
+ */
 export async function followCatchUp(
   { node, transport, clock }: CatchUpContext,
   catchUp: CatchUp,
@@ -42,7 +48,8 @@ export async function followCatchUp(
     if (hasStopped(node)) return;
     fromPartition = await readPage(node, catchUp.behind, fromPartition);
   }
-  // A follower may still call this node's old address. If the leader stopped then, that follower and this node could not form a quorum.
+  // A follower may still call this node's old address. If the leader stopped then, that follower
+  // and this node could not form a quorum.
   const endMs = clock.monotonicMs() + foundMsMax;
   while (!hasStopped(node) && !transport.isFound() && clock.monotonicMs() < endMs)
     await sleep(clock, foundPauseMs);

@@ -1,13 +1,20 @@
-// The connections of the HTTP API, and their limit. At the limit, an idle connection makes room for a new one: otherwise the connections that one client keeps after a burst would lock out all other clients.
+// The connections of the HTTP API, and their limit. At the limit, an idle connection makes room for
+// a new one: otherwise the connections that one client keeps after a burst would lock out all other
+// clients.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
 export class HttpConnections {
   readonly #connectionsMax: number;
-  /** All connections. The server of Node.js knows only those that have completed the TLS handshake. */
+  /**
+   * All connections. The server of Node.js knows only those that have completed the TLS handshake.
+   */
   readonly #open: Set<Socket> = new Set();
-  /** The sockets whose last request is answered, the longest idle first. With TLS, they wrap those of `#open`. */
+  /**
+   * The sockets whose last request is answered, the longest idle first. With TLS, they wrap those
+   * of `#open`.
+   */
   readonly #idle: Set<Socket> = new Set();
   /** A client may send a request before the previous one is answered. */
   readonly #lastResponses: WeakMap<Socket, ServerResponse> = new WeakMap();

@@ -1,6 +1,7 @@
-// Which web pages may use the HTTP API (CORS, Fetch standard §3.3): those of the named origins, for keys and the status. They
-// authenticate like every client; only the preflight, which browsers send without credentials, is answered before that.
-// CORS only hides answers: where no token is needed, what other pages send has to be refused too.
+// Which web pages may use the HTTP API (CORS, Fetch standard §3.3): those of the named origins, for
+// keys and the status. They authenticate like every client; only the preflight, which browsers send
+// without credentials, is answered before that. CORS only hides answers: where no token is needed,
+// what other pages send has to be refused too.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
@@ -15,7 +16,10 @@ const preflightHeaders = {
   'access-control-max-age': '600',
 };
 
-/** Lets the page that has sent a request read the answer, if it may. @returns whether it was a preflight, and is answered */
+/**
+ * Lets the page that has sent a request read the answer, if it may.
+ * @returns whether it was a preflight, and is answered
+ */
 export function shareWithOrigins(
   origins: readonly string[],
   request: IncomingMessage,
@@ -26,7 +30,8 @@ export function shareWithOrigins(
   response.setHeader('access-control-allow-origin', origin);
   response.setHeader('access-control-expose-headers', '*');
   response.setHeader('vary', 'origin');
-  // A request with a body goes to the router, which bounds how much is read from unauthenticated callers.
+  // A request with a body goes to the router, which bounds how much is read from unauthenticated
+  // callers.
   if (request.method !== 'OPTIONS' || hasBody(request)) return false;
   response.writeHead(204, preflightHeaders).end();
   return true;
@@ -39,7 +44,10 @@ export interface PageRules {
   readonly trustsLoopback: boolean;
 }
 
-/** Why a request seems to come from a web page that may not make it; undefined for allowed pages and for programs. */
+/**
+ * Why a request seems to come from a web page that may not make it; undefined for allowed pages and
+ * for programs.
+ */
 export function pageProblem(
   { origins, trustsLoopback }: PageRules,
   request: IncomingMessage,
@@ -48,7 +56,8 @@ export function pageProblem(
   const { origin, host = '', 'sec-fetch-site': site } = request.headers;
   if (trustsLoopback && !isKnownHost(origins, host)) return 'foreign-host';
   if (request.method === 'GET' || request.method === 'HEAD') return undefined;
-  // Browsers name the site only to HTTPS and loopback addresses. Unlike the host, it passes proxies unchanged.
+  // Browsers name the site only to HTTPS and loopback addresses. Unlike the host, it passes proxies
+  // unchanged.
   const isOwn =
     site === undefined
       ? origin === undefined || URL.parse(origin)?.host === host
@@ -64,14 +73,19 @@ function sharingOrigin(
 }
 
 /**
- * Over plain HTTP, a page's GET to its own origin is recognised only by `accept-language`, which a script can change but not remove. The `fetch` of Node.js sends that header too, but with `sec-fetch-mode` and without `sec-fetch-site`, which no browser does.
+ * Over plain HTTP, a page's GET to its own origin is recognised only by `accept-language`, which a
+ * script can change but not remove. The `fetch` of Node.js sends that header too, but with
+ * `sec-fetch-mode` and without `sec-fetch-site`, which no browser does.
  */
 function isFromBrowser({ headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
   return headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined;
 }
 
-/** The owner of any other name can point it at this machine, and so give a page the origin of the API (DNS rebinding). */
+/**
+ * The owner of any other name can point it at this machine, and so give a page the origin of the
+ * API (DNS rebinding).
+ */
 function isKnownHost(origins: readonly string[], host: string): boolean {
   const name = URL.parse(`http://${host}`)?.hostname ?? '';
   if (isIP(name.replace(/^\[|\]$/g, '')) !== 0 || /(?:^|\.)localhost$/.test(name)) return true;

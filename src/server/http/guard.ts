@@ -1,5 +1,6 @@
-// Authentication of the HTTP API: by token, by certificate, or by both where both are required. It is decided from the head of
-// a request, before anything else is read. Health checks need no credentials.
+// Authentication of the HTTP API: by token, by certificate, or by both where both are required. It
+// is decided from the head of a request, before anything else is read. Health checks need no
+// credentials.
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
@@ -11,7 +12,10 @@ import { type PageRules, pageProblem } from './cors.ts';
 import { HttpRefusals } from './refusals.ts';
 import { openTokens, type TokenSource, type Tokens } from './tokens.ts';
 
-/** Paths that need no credentials: supervisors and load balancers have none, and the dashboard must load before it can ask for a token. */
+/**
+ * Paths that need no credentials: supervisors and load balancers have none, and the dashboard must
+ * load before it can ask for a token.
+ */
 const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;
 
 /** What a read-only token may get. A new route is closed to it until it is listed. */
@@ -39,7 +43,10 @@ export interface HttpGuardOptions {
   /** Of the web pages that may use keys. */
   readonly origins?: readonly string[] | undefined;
   readonly tokens?: TokenSource | undefined;
-  /** What is wrong with the certificate of a request's connection. Absent: no certificate is required. */
+  /**
+   * What is wrong with the certificate of a request's connection. Absent: no certificate is
+   * required.
+   */
   readonly certificateProblem?:
     | ((request: IncomingMessage) => CredentialProblem | undefined)
     | undefined;

@@ -1,4 +1,5 @@
-// Bounds of the HTTP API: what one client, or many, can make a server hold at a time. Each is reached by a test.
+// Bounds of the HTTP API: what one client, or many, can make a server hold at a time. Each is
+// reached by a test.
 
 import { assert } from '../../base/assert.ts';
 import type { RequestLimits } from '../../net/index.ts';
@@ -40,7 +41,9 @@ export const readinessReasonsMax = 100;
 export const logBytesMax = 1_048_576;
 /** Bytes of a JSON body. */
 export const jsonBytesMax = 4_096;
-/** Bytes of a body that names a role for each node, and partitions: enough for the largest cluster. */
+/**
+ * Bytes of a body that names a role for each node, and partitions: enough for the largest cluster.
+ */
 export const membersBytesMax = 1_048_576;
 
 assert(

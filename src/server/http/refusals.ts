@@ -1,5 +1,6 @@
-// Reports refused callers without flooding the log: the first refusal of an address at once, later ones together after a minute.
-// The number of addresses is bounded, so that password guessing from many addresses fills neither memory nor disk.
+// Reports refused callers without flooding the log: the first refusal of an address at once, later
+// ones together after a minute. The number of addresses is bounded, so that password guessing from
+// many addresses fills neither memory nor disk.
 
 import type { Clock, Observer, Timer } from '../../index.ts';
 

@@ -1,5 +1,6 @@
-// The table of all requests that the HTTP API answers, the most frequent first. To add one, add a row, write its function in one
-// of the files that are imported here, and describe it in docs/reference/http-api.md.
+// The table of all requests that the HTTP API answers, the most frequent first. To add one, add a
+// row, write its function in one of the files that are imported here, and describe it in
+// docs/reference/http-api.md.
 
 import type { RouteTable } from '../../net/index.ts';
 import { runBatch } from './keys/batch.ts';

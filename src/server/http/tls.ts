@@ -1,5 +1,6 @@
-// The HTTP API over TLS, with the same certificate files as the node's own port. A caller without a certificate can connect, so
-// that it can read why it is refused and health checks work; authentication is decided for each request.
+// The HTTP API over TLS, with the same certificate files as the node's own port. A caller without a
+// certificate can connect, so that it can read why it is refused and health checks work;
+// authentication is decided for each request.
 
 import type { IncomingMessage, Server } from 'node:http';
 import { createServer, type ServerOptions } from 'node:https';
@@ -29,7 +30,10 @@ function optionsOf(tls: TlsMaterial): TlsOptions {
   return { ...tls.serverOptions(), ALPNProtocols: ['http/1.1'], rejectUnauthorized: false };
 }
 
-/** What is wrong with the certificate of a request's connection. It is checked once for each connection. */
+/**
+ * What is wrong with the certificate of a request's connection. It is checked once for each
+ * connection.
+ */
 export function certificateCheck(
   tls: TlsMaterial,
 ): (request: IncomingMessage) => CredentialProblem | undefined {

@@ -1,4 +1,5 @@
-// Bearer tokens of the HTTP API: what is one, which are accepted, and what a change of their file does.
+// Bearer tokens of the HTTP API: what is one, which are accepted, and what a change of their file
+// does.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
-// Bearer tokens of the HTTP API: reads them and checks requests against them. A file is read again after a second, so that
-// tokens can be changed without a restart. No error or event contains a token.
+// Bearer tokens of the HTTP API: reads them and checks requests against them. A file is read again
+// after a second, so that tokens can be changed without a restart. No error or event contains a
+// token.
 
 import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
@@ -23,8 +24,8 @@ export interface Tokens {
 }
 
 /**
- * The tokens of a source. When a file cannot be read any more, the tokens that were read before stay valid, and the event
- * `http-tokens-not-read` reports it.
+ * The tokens of a source. When a file cannot be read any more, the tokens that were read before
+ * stay valid, and the event `http-tokens-not-read` reports it.
  *
  * @throws INVALID_OPTION the file cannot be read, or does not contain valid tokens
  */

@@ -1,4 +1,5 @@
-// Values as people type them mean what they say: in flags, in variables, and in files of JSON or YAML.
+// Values as people type them mean what they say: in flags, in variables, and in files of JSON or
+// YAML.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

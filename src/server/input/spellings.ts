@@ -1,5 +1,5 @@
-// How people write durations, sizes, booleans, names, lists and addresses, and what each spelling means. Whether the value is
-// valid for an option is decided in `options/values.ts`.
+// How people write durations, sizes, booleans, names, lists and addresses, and what each spelling
+// means. Whether the value is valid for an option is decided in `options/values.ts`.
 
 const durationUnits: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|msecs?|millis|milliseconds?)$/, 1],
@@ -12,7 +12,10 @@ const durationUnits: readonly (readonly [RegExp, number])[] = [
 /** Characters of a number with its units. */
 const amountCharsMax = 64;
 
-/** `100000` or `100_000`. A comma or a dot is not accepted: it groups digits in some countries and begins a fraction in others. */
+/**
+ * `100000` or `100_000`. A comma or a dot is not accepted: it groups digits in some countries and
+ * begins a fraction in others.
+ */
 export function integerIn(text: string): number | undefined {
   const isGrouped = text.length <= amountCharsMax && /^\d+(?:_\d+)+$/.test(text);
   return isGrouped || /^\d+$/.test(text) ? Number(text.replaceAll('_', '')) : undefined;
@@ -33,7 +36,10 @@ export function millisecondsIn(text: string): number | undefined {
   return readChars === text.length ? totalMs : undefined;
 }
 
-/** The whole bytes of `10MB` or `1.5 GiB`. As in Kubernetes, only units with an `i` are powers of 1024. */
+/**
+ * The whole bytes of `10MB` or `1.5 GiB`. As in Kubernetes, only units with an `i` are powers of
+ * 1024.
+ */
 export function bytesIn(text: string): number | undefined {
   if (text.length > amountCharsMax) return undefined;
   const match = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b?|b|bytes?)$/.exec(text.toLowerCase());
@@ -54,7 +60,10 @@ export function booleanIn(text: string): boolean | undefined {
   return /^(?:false|no|n|off|0)$/i.test(text) ? false : undefined;
 }
 
-/** The name that a text spells with other capitals, hyphens or underscores: `mTLS`, `node-id`, `NODE_ID`. */
+/**
+ * The name that a text spells with other capitals, hyphens or underscores: `mTLS`, `node-id`,
+ * `NODE_ID`.
+ */
 export function nameAmong<Name extends string>(
   names: readonly Name[],
   text: string,

@@ -1,5 +1,6 @@
-// What the lines of a file of tokens mean. Any 16 or more printable characters are a token, so a line such as `"…"` or `TOKEN=…`
-// may be in use exactly as it is written: it stays valid, and gets a warning. No message contains a token.
+// What the lines of a file of tokens mean. Any 16 or more printable characters are a token, so a
+// line such as `"…"` or `TOKEN=…` may be in use exactly as it is written: it stays valid, and gets
+// a warning. No message contains a token.
 
 import type { KommanderError } from '../../base/errors.ts';
 import { usageError } from './usage-error.ts';
@@ -20,18 +21,22 @@ export interface Grant {
 }
 
 export interface TokenLines {
-  /** At least one: first the tokens as they are written, then the tokens that doubtful lines probably mean. */
+  /**
+   * At least one: first the tokens as they are written, then the tokens that doubtful lines
+   * probably mean.
+   */
   readonly grants: readonly Grant[];
   /** A sentence for each doubtful line. */
   readonly warnings: readonly string[];
 }
 
 /**
- * The tokens in a text, one per line, each with `read-only` after it or not. A `#` begins a comment at the start of a line or after
- * a blank.
+ * The tokens in a text, one per line, each with `read-only` after it or not. A `#` begins a comment
+ * at the start of a line or after a blank.
  *
  * @param origin what the text is called in messages
- * @throws INVALID_OPTION there are none or too many, or a line is not a token; the message has the number of the line, not its text
+ * @throws INVALID_OPTION there are none or too many, or a line is not a token; the message has the
+ *   number of the line, not its text
  */
 export function parseTokens(text: string, origin: string): TokenLines {
   const written: Grant[] = [];
@@ -57,7 +62,8 @@ export function parseTokens(text: string, origin: string): TokenLines {
 }
 
 function doubtOf(token: string): { readonly advice: string; readonly meant?: string } | undefined {
-  // The part before the comma is not accepted as read-only: its holder could append the rest, and would have full access.
+  // The part before the comma is not accepted as read-only: its holder could append the rest, and
+  // would have full access.
   if (/[,;:=|]["']?read[-_]?only["']?[,;]?$/i.test(token)) {
     return {
       advice:

@@ -17,7 +17,8 @@ export function nodeUrls(list: string, option: string): string[] {
 }
 
 /**
- * The URL of a node without slashes at its end; `http://` may be left out, and `:PORT` is on this machine.
+ * The URL of a node without slashes at its end; `http://` may be left out, and `:PORT` is on this
+ * machine.
  *
  * @param option where it comes from, for the error: `--url`
  * @throws INVALID_OPTION

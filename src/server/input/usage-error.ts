@@ -1,4 +1,5 @@
-// The error for a wrong command line, variable or file of options. A command that ends with it has the exit code 2.
+// The error for a wrong command line, variable or file of options. A command that ends with it has
+// the exit code 2.
 
 import { KommanderError } from '../../base/errors.ts';
 

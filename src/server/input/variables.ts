@@ -1,9 +1,12 @@
-// Environment variables as a source of options: finds unknown ones, and removes the quotes and blanks that files of variables
-// leave in the values.
+// Environment variables as a source of options: finds unknown ones, and removes the quotes and
+// blanks that files of variables leave in the values.
 
 import { usageError } from './usage-error.ts';
 
-/** The variables of commands that ask a cluster. `serve` accepts and ignores them, so that one environment serves a node and the commands beside it. */
+/**
+ * The variables of commands that ask a cluster. `serve` accepts and ignores them, so that one
+ * environment serves a node and the commands beside it.
+ */
 export const clientVariables = {
   url: 'KOMMANDER_URL',
   profile: 'KOMMANDER_PROFILE',
@@ -35,8 +38,9 @@ export function checkVariables(environment: Environment, known: readonly string[
 }
 
 /**
- * Whether Kubernetes set the variable for a service, or Docker for a linked container. Their names begin with the name of the service, which
- * may be `kommander`. Where a person could have written the same name, the value decides.
+ * Whether Kubernetes set the variable for a service, or Docker for a linked container. Their names
+ * begin with the name of the service, which may be `kommander`. Where a person could have written
+ * the same name, the value decides.
  */
 export function isOfService(name: string, value: string): boolean {
   if (/_SERVICE_(?:HOST|PORT(?:_\w+)?)$/.test(name)) return true;
@@ -46,7 +50,10 @@ export function isOfService(name: string, value: string): boolean {
   return name.includes('_ENV_');
 }
 
-/** The text without surrounding blanks and quotes: shells remove them, Docker's `--env-file` does not. */
+/**
+ * The text without surrounding blanks and quotes: shells remove them, Docker's `--env-file` does
+ * not.
+ */
 export function plainText(text: string): string {
   const trimmed = text.trim();
   const [, , inner] = /^(["'])(.*)\1$/s.exec(trimmed) ?? [];

@@ -1,5 +1,6 @@
-// Files and directories that are named on the command line. Files are read up to a bound, in any Unicode encoding, and errors say
-// what to do. No message shows the content of a file: it may be a secret.
+// Files and directories that are named on the command line. Files are read up to a bound, in any
+// Unicode encoding, and errors say what to do. No message shows the content of a file: it may be a
+// secret.
 
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
 import { writtenText } from '../../base/written-text.ts';
@@ -45,8 +46,8 @@ function readUpTo(file: number, bytesMax: number): Uint8Array {
 }
 
 /**
- * Refuses a new directory whose name is probably a mistake, such as `~/data`, because only a shell expands `~`. An existing
- * directory is always accepted.
+ * Refuses a new directory whose name is probably a mistake, such as `~/data`, because only a shell
+ * expands `~`. An existing directory is always accepted.
  *
  * @throws INVALID_OPTION
  */
@@ -59,7 +60,10 @@ export function checkDirectory(path: string, option: string): void {
   });
 }
 
-/** Advice if a path contains characters that a shell would remove or expand, and a file of variables leaves in place. */
+/**
+ * Advice if a path contains characters that a shell would remove or expand, and a file of variables
+ * leaves in place.
+ */
 function unmeantPath(path: string): string | undefined {
   if (path === '') return 'it is empty: name a path, or leave it out';
   if (/^~/.test(path)) return 'only a shell knows what ~ is: write the whole path';

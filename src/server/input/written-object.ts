@@ -1,12 +1,14 @@
-// The object in a file that a person wrote: JSON, JSON with comments and trailing commas, or YAML. The readers of the last two are
-// loaded only for a text that needs them. No message quotes the text: the wrong file may hold a secret.
+// The object in a file that a person wrote: JSON, JSON with comments and trailing commas, or YAML.
+// The readers of the last two are loaded only for a text that needs them. No message quotes the
+// text: the wrong file may hold a secret.
 
 import { createRequire } from 'node:module';
 import type stripJsonComments from 'strip-json-comments';
 import type * as Yaml from 'yaml';
 
 /**
- * The object in a text. A value of YAML is always a text, as that of a flag is, so that the node id `01` stays `01`.
+ * The object in a text. A value of YAML is always a text, as that of a flag is, so that the node id
+ * `01` stays `01`.
  *
  * @param path a name that ends in `.yaml` or `.yml` decides for YAML; otherwise the text decides
  * @throws SyntaxError the message fits after the name of the file
@@ -64,7 +66,9 @@ function withoutStrings(json: string): string {
   return json.replace(/"(?:[^"\\\n]|\\.)*"?/g, '""');
 }
 
-/** Refuses a name that occurs twice in one object: `JSON.parse` would silently keep the last value. */
+/**
+ * Refuses a name that occurs twice in one object: `JSON.parse` would silently keep the last value.
+ */
 function checkJsonNames(json: string): void {
   const objects: Set<string>[] = [];
   for (const [token, text, colon] of json.matchAll(/("(?:[^"\\]|\\.)*")(\s*:)?|[{}]/g)) {

@@ -1,5 +1,5 @@
-// Refuses an address of `serve` whose spelling promises something that the other options do not keep: `https://` without
-// encryption, or `:PORT` where other machines need a host.
+// Refuses an address of `serve` whose spelling promises something that the other options do not
+// keep: `https://` without encryption, or `:PORT` where other machines need a host.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import type { Endpoint } from '../../index.ts';

@@ -1,4 +1,5 @@
-// `--discovery`: which forms are understood, and that bad ones are refused with what is bad about them.
+// `--discovery`: which forms are understood, and that bad ones are refused with what is bad about
+// them.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table of schemes.
+// `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table
+// of schemes.
 
 import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -125,8 +126,9 @@ function readLines(
 }
 
 /**
- * Secrets of multicast: the first one signs, a second one is still accepted. Older nodes read any file as UTF-8, and all nodes
- * have to read the same secrets: only files that those nodes cannot use are decoded by their byte order mark.
+ * Secrets of multicast: the first one signs, a second one is still accepted. Older nodes read any
+ * file as UTF-8, and all nodes have to read the same secrets: only files that those nodes cannot
+ * use are decoded by their byte order mark.
  */
 export function secretLines(bytes: Uint8Array): readonly string[] {
   const lines = linesOf(Buffer.from(bytes).toString());

@@ -1,5 +1,6 @@
-// `--discovery` for registries: the meaning of their URLs. A password is a part of the URL, as in the registries' own tools, and
-// is never shown. Where others can read the command line, use KOMMANDER_DISCOVERY or the options file.
+// `--discovery` for registries: the meaning of their URLs. A password is a part of the URL, as in
+// the registries' own tools, and is never shown. Where others can read the command line, use
+// KOMMANDER_DISCOVERY or the options file.
 
 import type { KommanderError } from '../../base/errors.ts';
 import { consulDiscovery } from '../../discovery/consul.ts';
@@ -74,7 +75,10 @@ function makeDns(url: URL): Discovery {
   });
 }
 
-/** @throws INVALID_OPTION the host is missing, a parameter is unknown, or there is a path where none is allowed */
+/**
+ * @throws INVALID_OPTION the host is missing, a parameter is unknown, or there is a path where none
+ *   is allowed
+ */
 function parametersOf(url: URL, names: readonly string[]): URLSearchParams {
   const { searchParams, pathname, hostname } = url;
   if (hostname === '') throw invalid('it needs a host');

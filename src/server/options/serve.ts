@@ -1,8 +1,9 @@
-// The options of `kommander serve`. Each is one row of the table below, from which its flag, its `KOMMANDER_*` variable, its
-// key in the file of options, its check, its type, its help and its row in docs/reference/cli.md are made.
+// The options of `kommander serve`. Each is one row of the table below, from which its flag, its
+// `KOMMANDER_*` variable, its key in the file of options, its check, its type, its help and its row
+// in docs/reference/cli.md are made.
 //
-// To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and a default. Read it
-// where it is needed as `options.NAME`, and run `npm run docs`.
+// To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and
+// a default. Read it where it is needed as `options.NAME`, and run `npm run docs`.
 
 import type { KommanderError } from '../../base/errors.ts';
 import { servedRows as node } from '../../base/node-limits.ts';
@@ -53,7 +54,9 @@ export type LogLevel = (typeof logLevels)[number];
 export const walNames = ['rocksdb', 'segment', 'sqlite', 'memory'] as const;
 export type WalName = (typeof walNames)[number];
 
-/** In the order of the help. What goes to the library has the library's limits, or stricter ones. */
+/**
+ * In the order of the help. What goes to the library has the library's limits, or stricter ones.
+ */
 export const serveOptionTable = {
   nodeId: { value: nodeId, help: 'id of this node', isRequired: true },
   members: {
@@ -290,13 +293,18 @@ export const serveOptionTable = {
   },
 } as const satisfies Readonly<Record<string, OptionRow>>;
 
-/** The file in which the other options may be written. `config` itself is not a key of that file. */
+/**
+ * The file in which the other options may be written. `config` itself is not a key of that file.
+ */
 export const configOption: OptionRow = { value: file, help: 'file with options, in JSON or YAML' };
 const configName = 'config';
 
 export type ServeOptionName = keyof typeof serveOptionTable;
 
-/** What a server needs to know; checked and complete. Combinations of security options are checked in `serve/security.ts`. */
+/**
+ * What a server needs to know; checked and complete. Combinations of security options are checked
+ * in `serve/security.ts`.
+ */
 export type ServeOptions = OptionsOf<typeof serveOptionTable> & {
   readonly listen: Endpoint;
   readonly advertise: Endpoint;
@@ -315,10 +323,11 @@ export interface OptionSources {
 const help = 'kommander serve --help';
 
 /**
- * Gathers and checks the options. A flag wins over a variable, and a variable over the file. Nothing unknown is ignored: it may
- * be a misspelt option.
+ * Gathers and checks the options. A flag wins over a variable, and a variable over the file.
+ * Nothing unknown is ignored: it may be a misspelt option.
  *
- * @throws INVALID_OPTION the message names every bad option, its value, where it came from, and what is valid
+ * @throws INVALID_OPTION the message names every bad option, its value, where it came from, and
+ *   what is valid
  */
 export function readServeOptions(sources: OptionSources): ServeOptions {
   const { flags, environment, readText = readWrittenText } = sources;

@@ -1,5 +1,6 @@
-// The rows that options of a command are declared in, and everything that follows from them: the type of the checked
-// options, the names of flags and variables, the help, and the checks with their messages.
+// The rows that options of a command are declared in, and everything that follows from them: the
+// type of the checked options, the names of flags and variables, the help, and the checks with
+// their messages.
 
 import * as v from 'valibot';
 import { must } from '../../base/assert.ts';
@@ -17,13 +18,18 @@ export interface OptionValue<Output> {
   readonly choices?: readonly string[];
   /** The valid values as a phrase, where they are not a list. */
   readonly range?: string;
-  /** Accepts text, from flags and variables, and JSON, from a file. Its message says what is valid. */
+  /**
+   * Accepts text, from flags and variables, and JSON, from a file. Its message says what is valid.
+   */
   readonly schema: v.GenericSchema<unknown, Output>;
   /** A default as the help shows it. */
   format?(value: Output): string;
   /** Spaces and quotes around the text are a part of it, as in paths and secrets. */
   readonly isVerbatim?: true;
-  /** Only a variable may hold it: other users can read command lines, and files of options are copied. No message shows it. */
+  /**
+   * Only a variable may hold it: other users can read command lines, and files of options are
+   * copied. No message shows it.
+   */
   readonly isSecret?: true;
   /** The text without what no message may show. */
   redact?(text: string): string;
@@ -105,7 +111,10 @@ export function defaultOf({
 /** A value that was given for an option. */
 export interface GivenOption {
   readonly value: unknown;
-  /** Where it was found, for messages: `--tick-ms`, `KOMMANDER_TICK_MS` or `"tickMs" in kommander.json`. */
+  /**
+   * Where it was found, for messages: `--tick-ms`, `KOMMANDER_TICK_MS` or
+   * `"tickMs" in kommander.json`.
+   */
   readonly origin: string;
 }
 
@@ -113,7 +122,8 @@ export interface GivenOption {
  * Checks what was given for the options of a table.
  *
  * @param help the command that explains them
- * @throws INVALID_OPTION the message names every bad option, its value, where it came from, and what is valid
+ * @throws INVALID_OPTION the message names every bad option, its value, where it came from, and
+ *   what is valid
  */
 export function checkOptions<Table extends OptionTable>(
   table: Table,

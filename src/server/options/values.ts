@@ -1,5 +1,5 @@
-// The kinds of values that options have: numbers, endpoints, members and the like, as flags, variables and JSON hold them.
-// Each schema says in its message what is valid.
+// The kinds of values that options have: numbers, endpoints, members and the like, as flags,
+// variables and JSON hold them. Each schema says in its message what is valid.
 
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
@@ -211,7 +211,10 @@ function originIn(text: string): string | undefined {
   return url !== null && url.href === `${url.origin}/` ? url.origin : undefined;
 }
 
-/** Texts with commas between them, or an array in the file. `itemIn` returns undefined for a bad one. */
+/**
+ * Texts with commas between them, or an array in the file. `itemIn` returns undefined for a bad
+ * one.
+ */
 function listOf(
   countMax: number,
   itemIn: (text: string) => string | undefined,

@@ -1,4 +1,6 @@
-// `kommander recover apply`. Each directory is built under another name, read again and compared with the plan before it gets its final name. A second run keeps the finished directories, so it continues after a crash.
+// `kommander recover apply`. Each directory is built under another name, read again and compared
+// with the plan before it gets its final name. A second run keeps the finished directories, so it
+// continues after a crash.
 
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';

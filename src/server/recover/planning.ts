@@ -42,7 +42,10 @@ export async function runPlan(
   );
 }
 
-/** Writes the plan. The file may exist already if it contains this very plan. @throws INVALID_OPTION */
+/**
+ * Writes the plan. The file may exist already if it contains this very plan.
+ * @throws INVALID_OPTION
+ */
 async function savePlan(plan: Plan, path: string): Promise<void> {
   const text = `${JSON.stringify(plan, undefined, 2)}\n`;
   try {

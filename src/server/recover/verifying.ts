@@ -1,5 +1,6 @@
-// `kommander recover verify`. Before its first start, a directory must have exactly the planned logs. Afterwards logs change,
-// so running nodes must show that they have applied them: the id of their cluster is derived from those logs.
+// `kommander recover verify`. Before its first start, a directory must have exactly the planned
+// logs. Afterwards logs change, so running nodes must show that they have applied them: the id of
+// their cluster is derived from those logs.
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';

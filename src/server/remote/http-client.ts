@@ -1,5 +1,6 @@
-// Requests of commands to a node's HTTP API: their credentials, and what it means when there is no answer. They use the plain
-// client of Node.js, which follows no redirect (it could send a token elsewhere) and never abandons a slow answer.
+// Requests of commands to a node's HTTP API: their credentials, and what it means when there is no
+// answer. They use the plain client of Node.js, which follows no redirect (it could send a token
+// elsewhere) and never abandons a slow answer.
 
 import { X509Certificate } from 'node:crypto';
 import {

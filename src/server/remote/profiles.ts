@@ -1,4 +1,5 @@
-// The profile file: addresses and credentials of clusters, by name. Messages show no values from the file except paths and addresses.
+// The profile file: addresses and credentials of clusters, by name. Messages show no values from
+// the file except paths and addresses.
 
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';

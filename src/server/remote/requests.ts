@@ -1,5 +1,6 @@
-// Requests of commands to a cluster. Its addresses are tried in turn, each once, and nodes that take no full part in it
-// last. A request that may have had an effect is never repeated. The errors of nodes are passed on unchanged.
+// Requests of commands to a cluster. Its addresses are tried in turn, each once, and nodes that
+// take no full part in it last. A request that may have had an effect is never repeated. The errors
+// of nodes are passed on unchanged.
 
 import { must } from '../../base/assert.ts';
 import {
@@ -22,7 +23,10 @@ const probeMsMax = 3_000;
 export const requestMsMax = 30_000;
 /** Milliseconds for a node's answer to arrive after the time that the node was given. */
 export const graceMs = 10_000;
-/** Bytes of one answer: enough for the largest entry, and for the status of the largest number of partitions. */
+/**
+ * Bytes of one answer: enough for the largest entry, and for the status of the largest number of
+ * partitions.
+ */
 export const answerBytesMax = 67_108_864;
 
 /** If one node refuses a change of the cluster with one of these codes, every node would. */
@@ -39,7 +43,10 @@ interface RequestInput {
   readonly signal?: AbortSignal;
 }
 
-/** @throws KommanderError the server's error, or TRANSPORT_FAILED / OUTCOME_UNKNOWN when there is no answer */
+/**
+ * @throws KommanderError the server's error, or TRANSPORT_FAILED / OUTCOME_UNKNOWN when there is no
+ *   answer
+ */
 export async function request(
   target: Target,
   path: string,
@@ -70,7 +77,8 @@ export async function request(
 }
 
 /**
- * Checks that a node answers at all. A frozen node would take a write and leave its outcome unknown.
+ * Checks that a node answers at all. A frozen node would take a write and leave its outcome
+ * unknown.
  *
  * @returns false if the node is starting, joining, refused, leaving or stopped
  * @throws TRANSPORT_FAILED
@@ -109,7 +117,11 @@ function mayTryNext(
   return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
 }
 
-/** Probes a node while it works on a read, so that there is time to ask the next node if this one freezes. @throws as `send` and `probe` */
+/**
+ * Probes a node while it works on a read, so that there is time to ask the next node if this one
+ * freezes.
+ * @throws as `send` and `probe`
+ */
 async function whileAlive(
   target: Target,
   url: string,
@@ -195,7 +207,10 @@ export async function jsonOf<Json>(
   }
 }
 
-/** Gets JSON from a route that earlier versions lack, or posts `body` to it. @throws as `request` */
+/**
+ * Gets JSON from a route that earlier versions lack, or posts `body` to it.
+ * @throws as `request`
+ */
 export async function callRoute<Json>(
   target: Target,
   path: string,

@@ -1,5 +1,6 @@
-// Which cluster a command asks, and with which credentials. A flag wins over a variable, and a variable over the profile
-// `default`. The credentials of a profile go only to its addresses, and the token of the environment never goes with a profile.
+// Which cluster a command asks, and with which credentials. A flag wins over a variable, and a
+// variable over the profile `default`. The credentials of a profile go only to its addresses, and
+// the token of the environment never goes with a profile.
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';

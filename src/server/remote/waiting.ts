@@ -1,4 +1,5 @@
-// How commands and the demo wait for a cluster. Unlike the timers of a node, these keep the process alive.
+// How commands and the demo wait for a cluster. Unlike the timers of a node, these keep the process
+// alive.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../time/system-clock.ts';
@@ -10,7 +11,10 @@ export async function pause(waitMs: number, signal?: AbortSignal): Promise<void>
   });
 }
 
-/** Tests `isDone` now and then every `pollMs`. @returns false if `waitMs` pass or `signal` fires first */
+/**
+ * Tests `isDone` now and then every `pollMs`.
+ * @returns false if `waitMs` pass or `signal` fires first
+ */
 export async function waitUntil(
   isDone: () => boolean | Promise<boolean>,
   {

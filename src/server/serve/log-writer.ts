@@ -1,5 +1,6 @@
-// Writes the lines of a log to a target that may not accept them: a full disk, or a pipe whose reader is slow or has exited. The
-// node never waits for its log: lines wait in a bounded buffer, failed writes are repeated, and dropped lines are counted.
+// Writes the lines of a log to a target that may not accept them: a full disk, or a pipe whose
+// reader is slow or has exited. The node never waits for its log: lines wait in a bounded buffer,
+// failed writes are repeated, and dropped lines are counted.
 
 import type { Clock } from '../../index.ts';
 
@@ -23,9 +24,15 @@ export interface LogTarget {
 export interface LogWriter {
   /** Adds a line, which includes its line end. */
   write(line: string): void;
-  /** Resolves when everything is written. The promise may never resolve: the caller sets a time limit. */
+  /**
+   * Resolves when everything is written. The promise may never resolve: the caller sets a time
+   * limit.
+   */
   flush(): Promise<void>;
-  /** Writes all waiting lines synchronously, for at most a quarter of a second: for a process that ends at once. */
+  /**
+   * Writes all waiting lines synchronously, for at most a quarter of a second: for a process that
+   * ends at once.
+   */
   flushNow(): void;
 }
 
@@ -107,7 +114,8 @@ export function logWriter(
     flush: () =>
       isWriting ? new Promise((resolve) => onWritten.push(resolve)) : Promise.resolve(),
     flushNow() {
-      // The rest of a partly written line comes first: otherwise the next line would be unreadable too.
+      // The rest of a partly written line comes first: otherwise the next line would be unreadable
+      // too.
       let rest = Buffer.concat([...(refused === undefined ? [] : [refused]), ...lines.splice(0)]);
       refused = undefined;
       lineBytes = 0;

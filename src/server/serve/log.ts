@@ -1,5 +1,6 @@
-// The log of a server, written with `pino`: events become JSON lines on standard error. Repeated warnings are combined into one
-// with a count (`limitRepeats`). A log that cannot be written does not block the node.
+// The log of a server, written with `pino`: events become JSON lines on standard error. Repeated
+// warnings are combined into one with a count (`limitRepeats`). A log that cannot be written does
+// not block the node.
 
 import { write, writeSync } from 'node:fs';
 import { pino, stdSerializers } from 'pino';
@@ -12,10 +13,15 @@ const standardError = 2;
 
 export interface Log {
   readonly observer: Observer;
-  /** For the answer to an operator's signal: it is written at once, and at every level but `silent`. */
+  /**
+   * For the answer to an operator's signal: it is written at once, and at every level but `silent`.
+   */
   readonly answer: Observer;
   setLevel(level: LogLevel): void;
-  /** Resolves when everything is written. The promise may never resolve when the reader is stuck: the caller sets a time limit. */
+  /**
+   * Resolves when everything is written. The promise may never resolve when the reader is stuck:
+   * the caller sets a time limit.
+   */
   flush(): Promise<void>;
   /** Writes what can be written at once: for a process that must end now. */
   flushNow(): void;
@@ -26,8 +32,8 @@ export function openLog(options: {
   readonly level: LogLevel;
   readonly fields: Readonly<Record<string, string>>;
 }): Log {
-  // Accessing the stream makes a pipe non-blocking. Otherwise a write to a full pipe would block a thread, and with it the exit of
-  // the process.
+  // Accessing the stream makes a pipe non-blocking. Otherwise a write to a full pipe would block a
+  // thread, and with it the exit of the process.
   process.stderr.on('error', () => {});
   const writer = logWriter(
     {

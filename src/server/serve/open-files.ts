@@ -1,5 +1,6 @@
-// Divides the number of files that this process may have open (`ulimit -n`) between its ports. Every connection is an open file.
-// Connections must leave enough files for the log store: a node that cannot open a file of its log stops.
+// Divides the number of files that this process may have open (`ulimit -n`) between its ports.
+// Every connection is an open file. Connections must leave enough files for the log store: a node
+// that cannot open a file of its log stops.
 
 import { readFileSync } from 'node:fs';
 import { defaultHttpLimits } from '../http/limits.ts';

@@ -1,5 +1,6 @@
-// The reload of a running server. Its options and the files that they name are all read and checked first, then used at once: one
-// bad file changes nothing. Other changes are reported as waiting for a restart.
+// The reload of a running server. Its options and the files that they name are all read and checked
+// first, then used at once: one bad file changes nothing. Other changes are reported as waiting for
+// a restart.
 
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
@@ -15,7 +16,10 @@ import {
 import type { Log } from './log.ts';
 import { checkSecurity } from './security.ts';
 
-/** A reload may change the value of these options. Adding or removing one of them changes how the node is protected, which needs a restart. */
+/**
+ * A reload may change the value of these options. Adding or removing one of them changes how the
+ * node is protected, which needs a restart.
+ */
 const reloadable: ReadonlySet<ServeOptionName> = new Set([
   'logLevel',
   'httpTokenFile',
@@ -33,7 +37,10 @@ export interface ReloadContext {
   readonly prepare: (options: ServeOptions) => Promise<() => void>;
 }
 
-/** The function that reloads a server and logs the outcome. One reload runs at a time, and at most one waits. */
+/**
+ * The function that reloads a server and logs the outcome. One reload runs at a time, and at most
+ * one waits.
+ */
 export function reloader(context: ReloadContext, first: ServeOptions): () => Promise<void> {
   let inUse = first;
   let last = Promise.resolve();
@@ -72,7 +79,9 @@ async function reload(
   }
 }
 
-/** The names of the options that differ. Values are left out, because they may contain a password. */
+/**
+ * The names of the options that differ. Values are left out, because they may contain a password.
+ */
 function differences(
   inUse: ServeOptions,
   wanted: ServeOptions,

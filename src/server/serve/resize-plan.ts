@@ -1,6 +1,7 @@
-// When the key-value server splits a partition, and which ones it merges; pure functions. One margin keeps the two apart: each part
-// of a split has at least a quarter of the limit, and a merged partition less than that. So neither undoes the other, and one hot
-// or huge key is never split in vain.
+// When the key-value server splits a partition, and which ones it merges; pure functions. One
+// margin keeps the two apart: each part of a split has at least a quarter of the limit, and a
+// merged partition less than that. So neither undoes the other, and one hot or huge key is never
+// split in vain.
 
 import type { PartitionId, PartitionInfo } from '../../index.ts';
 
@@ -28,7 +29,10 @@ export interface Measurement {
   readonly writeCount: number;
 }
 
-/** The latest measurement of a range, and the last `calmPeriods` periods between its measurements, oldest first. */
+/**
+ * The latest measurement of a range, and the last `calmPeriods` periods between its measurements,
+ * oldest first.
+ */
 export interface Usage extends Measurement {
   readonly periods: readonly { readonly bytes: number; readonly writesPerSecond: number }[];
 }
@@ -78,7 +82,8 @@ export function excessesOf(usage: Usage, limits: ResizeLimits): Excess[] {
 }
 
 /**
- * The hash that divides the excess most evenly; undefined if one part would be too small to be worth a partition.
+ * The hash that divides the excess most evenly; undefined if one part would be too small to be
+ * worth a partition.
  *
  * @param samples hashes, each of which stands for the same share of the amount
  */

@@ -1,5 +1,6 @@
-// Splits and merges partitions of the key-value store as `resize-plan.ts` decides. The leader of a partition splits it, because it
-// has the keys. Only the leader of partition 0 merges, so that two nodes do not both take the last spare partition.
+// Splits and merges partitions of the key-value store as `resize-plan.ts` decides. The leader of a
+// partition splits it, because it has the keys. Only the leader of partition 0 merges, so that two
+// nodes do not both take the last spare partition.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../../base/errors.ts';
@@ -26,13 +27,19 @@ import {
 
 /** Milliseconds between two checks ("looks") of the partitions that this node leads. */
 export const lookMs = 5_000;
-/** Looks between two surveys for merges, and until a split that failed or was useless is considered again. */
+/**
+ * Looks between two surveys for merges, and until a split that failed or was useless is considered
+ * again.
+ */
 export const looksPerSurvey = 12;
 /** Splits, and merges, of one look. They are made one after the other. */
 export const resizesMax = 16;
 const changeMsMax = 60_000;
 const sampleCount = 512;
-/** Partitions that are sampled in one turn of the event loop. Any number of them may be too large and yet have no split. */
+/**
+ * Partitions that are sampled in one turn of the event loop. Any number of them may be too large
+ * and yet have no split.
+ */
 const samplesPerTurn = 32;
 
 export interface ResizeContext {

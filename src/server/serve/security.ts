@@ -1,5 +1,6 @@
-// The security options of `serve`: which combinations are valid, and what they mean for the node's own port and for its HTTP API.
-// An option without effect is refused, because the operator would rely on a protection that does not exist.
+// The security options of `serve`: which combinations are valid, and what they mean for the node's
+// own port and for its HTTP API. An option without effect is refused, because the operator would
+// rely on a protection that does not exist.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -40,7 +41,8 @@ export function openTransport(
 }
 
 /**
- * How nodes authenticate each other. Undefined: they do not, and only this machine can reach the node.
+ * How nodes authenticate each other. Undefined: they do not, and only this machine can reach the
+ * node.
  *
  * @throws INVALID_OPTION options that do not fit together; the message says what to do
  */
@@ -152,7 +154,10 @@ function checkListen({ listen, security, insecure }: ServeOptions): void {
   );
 }
 
-/** Whether nodes with a shared secret also use TLS: if there is an authority or a pin, or the files have no other use. */
+/**
+ * Whether nodes with a shared secret also use TLS: if there is an authority or a pin, or the files
+ * have no other use.
+ */
 function isEncrypted(options: ServeOptions): boolean {
   const { tlsCertificate, tlsKey, tlsCa, tlsPins, httpSecurity } = options;
   if (tlsCa !== undefined || tlsPins !== undefined) return true;

@@ -1,5 +1,6 @@
-// `kommander serve`: one node with a key-value store behind HTTP. It opens the node with the adapters that the options name. At the
-// end it refuses new requests, answers pending ones, hands leadership over and closes everything.
+// `kommander serve`: one node with a key-value store behind HTTP. It opens the node with the
+// adapters that the options name. At the end it refuses new requests, answers pending ones, hands
+// leadership over and closes everything.
 
 import { write } from 'node:fs';
 import { join } from 'node:path';
@@ -73,8 +74,8 @@ interface Start extends ServerStart {
 }
 
 /**
- * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or waits for its cluster passes
- * liveness probes.
+ * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or
+ * waits for its cluster passes liveness probes.
  *
  * @param start is kept up to date
  * @throws what `openNode` and `openHttpApi` throw; nothing stays open then
@@ -180,9 +181,9 @@ function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {
 }
 
 /**
- * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with `stopWithParent` until the end of standard
- * input. A second signal ends the process at once. SIGHUP reads `sources` again. Other signals, and output streams without a
- * reader, have no effect.
+ * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with
+ * `stopWithParent` until the end of standard input. A second signal ends the process at once.
+ * SIGHUP reads `sources` again. Other signals, and output streams without a reader, have no effect.
  *
  * @param isJson the form of the lines on standard output
  * @returns the exit code
@@ -217,7 +218,8 @@ export async function runServe(
     const startMs = start.waitReason === undefined ? startMsMax : 0;
     const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMs);
     log.observer({ level: 'info', name: 'server-closed', fields: { isOrderly } });
-    // Before it was ready, this process had acknowledged nothing: a long restore may end as in a power failure.
+    // Before it was ready, this process had acknowledged nothing: a long restore may end as in a
+    // power failure.
     return isOrderly || !isReady ? 0 : 1;
   } finally {
     await endsWithin(log.flush(), flushMsMax);
@@ -247,7 +249,10 @@ function announce(options: AnnounceOptions, server: Server, observer: Observer):
   setTimeout(reportMissing, formingElections * electionMs, server.node, observer).unref();
 }
 
-/** A majority is not enough to form a cluster: this tells an operator who started two of three nodes what is missing. */
+/**
+ * A majority is not enough to form a cluster: this tells an operator who started two of three nodes
+ * what is missing.
+ */
 function reportMissing(node: KommanderNode, observer: Observer): void {
   const { state, roster } = node.status({ limit: 0 });
   if (state !== 'forming') return;
@@ -256,8 +261,8 @@ function reportMissing(node: KommanderNode, observer: Observer): void {
 }
 
 /**
- * The line on standard output that says that this node accepts requests. Another line comes first when the log store has an
- * unusual engine.
+ * The line on standard output that says that this node accepts requests. Another line comes first
+ * when the log store has an unusual engine.
  */
 function readyText(options: AnnounceOptions, { node, http, log }: Server): string {
   const { nodeId, listen, data, httpSecurity, isJson } = options;

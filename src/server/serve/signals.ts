@@ -1,16 +1,21 @@
-// Signals of a long-running program. Some ask it to stop, and SIGHUP to reload its settings. Others are meant for other
-// programs, but would end a Node.js program or open its debugger: they are ignored.
+// Signals of a long-running program. Some ask it to stop, and SIGHUP to reload its settings. Others
+// are meant for other programs, but would end a Node.js program or open its debugger: they are
+// ignored.
 
 import type { Clock } from '../../index.ts';
 
 const endSignals = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
 const otherSignals = ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const;
-/** Milliseconds in which a repeated signal counts once: `npx` forwards signals that the terminal has sent already. */
+/**
+ * Milliseconds in which a repeated signal counts once: `npx` forwards signals that the terminal has
+ * sent already.
+ */
 const repeatMs = 500;
 
 /**
- * Handles signals from the start of a server until `serve` does. The server has nothing to close yet, so it just ends. Without a
- * handler, the system would not deliver the signals to process 1 of a container.
+ * Handles signals from the start of a server until `serve` does. The server has nothing to close
+ * yet, so it just ends. Without a handler, the system would not deliver the signals to process 1 of
+ * a container.
  */
 export function takeSignals(): void {
   for (const signal of otherSignals) process.on(signal, () => {});

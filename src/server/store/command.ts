@@ -1,7 +1,7 @@
-// Commands of the key-value service in binary form: what a put or a delete looks like as the data of a log entry.
-// Layout: format version (u8), operation (u8), condition (varint: 0 = none, else `ifIndex` + 1), key (varint length
-// and UTF-8), value (the rest; puts only). The HTTP API checks what clients send before it encodes, so that nothing
-// they send makes `decodeCommand` throw.
+// Commands of the key-value service in binary form: what a put or a delete looks like as the data
+// of a log entry. Layout: format version (u8), operation (u8), condition (varint: 0 = none, else
+// `ifIndex` + 1), key (varint length and UTF-8), value (the rest; puts only). The HTTP API checks
+// what clients send before it encodes, so that nothing they send makes `decodeCommand` throw.
 
 import { assert } from '../../base/assert.ts';
 import { ByteReader, type ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
@@ -27,8 +27,8 @@ const operationCodes = { put: 1, delete: 2 } as const;
 
 interface Condition {
   /**
-   * Carry the command out only if the key's last write has this index (0: only if the key does not exist).
-   * Undefined: always.
+   * Carry the command out only if the key's last write has this index (0: only if the key does not
+   * exist). Undefined: always.
    */
   readonly ifIndex: LogIndex | undefined;
 }

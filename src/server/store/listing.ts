@@ -1,5 +1,6 @@
-// Lists keys over all partitions, wherever they are. A partition answers for the version of its range in this node's map. So a
-// listing is complete once every range of one map has answered, and after a split or merge only the changed ranges are asked again.
+// Lists keys over all partitions, wherever they are. A partition answers for the version of its
+// range in this node's map. So a listing is complete once every range of one map has answered, and
+// after a split or merge only the changed ranges are asked again.
 
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../../base/codec.ts';

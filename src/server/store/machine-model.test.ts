@@ -1,5 +1,5 @@
-// The key-value machine against a plain Map, with snapshots, splits and merges between random writes; and what it tells the node
-// about its state.
+// The key-value machine against a plain Map, with snapshots, splits and merges between random
+// writes; and what it tells the node about its state.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -74,7 +74,10 @@ function checkListing({ machine, model }: Side, after: string): void {
   );
 }
 
-/** Begins a snapshot and a digest. @returns a function that reads one more piece, and checks both after the last one */
+/**
+ * Begins a snapshot and a digest.
+ * @returns a function that reads one more piece, and checks both after the last one
+ */
 async function beginSnapshot({ machine, model }: Side): Promise<() => Promise<boolean>> {
   const expected = new Map(model);
   const digest = machine.stateDigest();

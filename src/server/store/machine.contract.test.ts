@@ -1,5 +1,5 @@
-// The key-value machine keeps the contract of the port: with many writes of few keys, conditions that hold and that do
-// not, deletes of what is there and what is not, and values of no bytes.
+// The key-value machine keeps the contract of the port: with many writes of few keys, conditions
+// that hold and that do not, deletes of what is there and what is not, and values of no bytes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

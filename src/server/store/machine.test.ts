@@ -1,4 +1,5 @@
-// The key-value state machine: conditions, listings, snapshots, golden bytes of its commands and snapshots.
+// The key-value state machine: conditions, listings, snapshots, golden bytes of its commands and
+// snapshots.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,6 +1,7 @@
-// The key-value state machine: one per partition, the same on every replica. It applies commands in log order and
-// answers reads from memory. The index of a key's last write is its version: conditions compare it. Whether a read is
-// linearizable is decided by the caller (`node.read` first), not here.
+// The key-value state machine: one per partition, the same on every replica. It applies commands in
+// log order and answers reads from memory. The index of a key's last write is its version:
+// conditions compare it. Whether a read is linearizable is decided by the caller (`node.read`
+// first), not here.
 
 import { assert } from '../../base/assert.ts';
 import { decode, encode, encodeShared } from '../../base/codec.ts';
@@ -34,21 +35,29 @@ import { highestVersion, sampleKeys } from './table/surveys.ts';
 import { digestOf } from './table/totals.ts';
 import { type Change, watchFormat } from './watch-queries.ts';
 
-/** A state of more bytes is dropped before a restore begins, so that the old and the new state need not fit into memory together. */
+/**
+ * A state of more bytes is dropped before a restore begins, so that the old and the new state need
+ * not fit into memory together.
+ */
 export const keptBytesMax = 1_048_576;
 
 /** What `apply` returns for a command. */
 export type KeyValueResult =
   /** It took effect; `index` is the command's version. */
   | { readonly outcome: 'applied'; readonly index: LogIndex }
-  /** The condition did not hold: `presentIndex` is the index of the key's last write, 0 when there is no such key. */
+  /**
+   * The condition did not hold: `presentIndex` is the index of the key's last write, 0 when there
+   * is no such key.
+   */
   | { readonly outcome: 'conditionFailed'; readonly presentIndex: LogIndex }
   /** A delete of a key that does not exist. */
   | { readonly outcome: 'notFound' };
 
 /** What watches need of a machine. */
 interface Watching {
-  /** Called for every command; one without effect has no change. The value is a view of the entry. */
+  /**
+   * Called for every command; one without effect has no change. The value is a view of the entry.
+   */
   note(version: number, change: Change | undefined): void;
   answer(request: Uint8Array): Uint8Array;
 }
@@ -63,11 +72,15 @@ export class KeyValueMachine implements StateMachine {
   #move: TableMove | undefined;
   /** Another machine reads the table, so it must not change. */
   #isShared = false;
-  /** Set while a restore has given up the old state. If that restore fails, the promise rejects and stays set. */
+  /**
+   * Set while a restore has given up the old state. If that restore fails, the promise rejects and
+   * stays set.
+   */
   #restoring: Promise<void> | undefined;
   /**
-   * A merge brings keys from a log that may be longer. Until this log has caught up, versions count on from here instead of
-   * being log indexes, so that those of a key never repeat. Otherwise 0. Part of the replicated state.
+   * A merge brings keys from a log that may be longer. Until this log has caught up, versions count
+   * on from here instead of being log indexes, so that those of a key never repeat. Otherwise 0.
+   * Part of the replicated state.
    */
   #versionFloor = 0;
   #writeCount = 0;
@@ -87,7 +100,10 @@ export class KeyValueMachine implements StateMachine {
     return this.#writeCount;
   }
 
-  /** Too low for a moment after a split or merge, as is `stateBytes`. A query waits for the exact size. */
+  /**
+   * Too low for a moment after a split or merge, as is `stateBytes`. A query waits for the exact
+   * size.
+   */
   get keyCount(): number {
     return this.#table.totals.keyCount;
   }
@@ -125,7 +141,10 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * A digest of the keys, values, versions and terms at the time of the call, whatever is applied later. Usually it is returned at once. During a short move it waits for the end of the move, and during a long move there is no digest. The version floor is left out: if it differs, so does the next version.
+   * A digest of the keys, values, versions and terms at the time of the call, whatever is applied
+   * later. Usually it is returned at once. During a short move it waits for the end of the move,
+   * and during a long move there is no digest. The version floor is left out: if it differs, so
+   * does the next version.
    */
   stateDigest(): Uint8Array | Promise<Uint8Array> | undefined {
     // Writes wait for the digest.
@@ -170,19 +189,28 @@ export class KeyValueMachine implements StateMachine {
     return listed;
   }
 
-  /** About `count` keys, each of which stands for the same number of bytes: a large one appears several times. */
+  /**
+   * About `count` keys, each of which stands for the same number of bytes: a large one appears
+   * several times.
+   */
   sampleBytes(count: number): readonly string[] {
     return sampleKeys(this.#table, count);
   }
 
-  /** Notes the keys of the next `count` commands. @returns those that were noted since the previous call */
+  /**
+   * Notes the keys of the next `count` commands.
+   * @returns those that were noted since the previous call
+   */
   sampleWrites(count: number): readonly string[] {
     const keys = this.#sample?.keys ?? [];
     this.#sample = count === 0 ? undefined : { keys: [], count };
     return keys;
   }
 
-  /** The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while the pieces are taken. */
+  /**
+   * The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while
+   * the pieces are taken.
+   */
   snapshot(): SnapshotBytes {
     const state = this.#state;
     if (state instanceof TableMove) return moveSnapshot(state, this.#versionFloor);
@@ -199,8 +227,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Replaces the whole state. The bytes are copied. On an error a state of up to `keptBytesMax` is unchanged; a larger one is
-   * gone, and queries fail until a restore succeeds.
+   * Replaces the whole state. The bytes are copied. On an error a state of up to `keptBytesMax` is
+   * unchanged; a larger one is gone, and queries fail until a restore succeeds.
    *
    * @throws SNAPSHOT_CORRUPT the checksum or the version does not match
    */
@@ -232,7 +260,10 @@ export class KeyValueMachine implements StateMachine {
     inside.abandon();
   }
 
-  /** Takes no longer for many keys than for few. The source shares its table, from which a move copies the keys. */
+  /**
+   * Takes no longer for many keys than for few. The source shares its table, from which a move
+   * copies the keys.
+   */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
     await this.#move?.done;
@@ -248,14 +279,20 @@ export class KeyValueMachine implements StateMachine {
     return this.#move?.isDone === false ? this.#move : this.#table;
   }
 
-  /** @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if that is not known */
+  /**
+   * @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if
+   *   that is not known
+   */
   async #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): Promise<void> {
     const floor = Math.max(this.#versionFloor, sourceFloor);
     const highest = taken.lastVersion <= floor ? floor : await highestVersion(taken, range);
     this.#versionFloor = Math.max(floor, highest);
   }
 
-  /** The range counts in a merge too: a program that names partitions itself may have written a key to the wrong one. */
+  /**
+   * The range counts in a merge too: a program that names partitions itself may have written a key
+   * to the wrong one.
+   */
   #replace(range: FormerTables['range'], inside: KeyTable): void {
     const move = new TableMove({ range, inside, outside: this.#table });
     this.#adopt(move.table, move);

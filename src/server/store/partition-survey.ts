@@ -1,5 +1,6 @@
-// Finds out the members and sizes of partitions, also of those that this node does not hold. A survey is for operators and must
-// work without a quorum, so it leaves out the partitions that do not answer in time.
+// Finds out the members and sizes of partitions, also of those that this node does not hold. A
+// survey is for operators and must work without a quorum, so it leaves out the partitions that do
+// not answer in time.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { decode, encode } from '../../base/codec.ts';
@@ -37,7 +38,9 @@ export function surveySizes(
 }
 
 /**
- * The members of the partitions of a status. The leader is asked where this node has no replica, or has a replica that knows no leader and so may have missed its own removal. If no leader answers, the partition is `unconfirmed`, and only a local replica can tell its members.
+ * The members of the partitions of a status. The leader is asked where this node has no replica, or
+ * has a replica that knows no leader and so may have missed its own removal. If no leader answers,
+ * the partition is `unconfirmed`, and only a local replica can tell its members.
  */
 export async function surveyMembers(
   node: KommanderNode,
@@ -70,7 +73,10 @@ export async function surveyMembers(
   };
 }
 
-/** Calls `ask` for each item, `askedPartitionsMax` at a time. The first error ends all further calls. */
+/**
+ * Calls `ask` for each item, `askedPartitionsMax` at a time. The first error ends all further
+ * calls.
+ */
 export async function askEach<Item>(
   items: readonly Item[],
   ask: (item: Item) => Promise<void>,

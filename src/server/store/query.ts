@@ -1,6 +1,7 @@
-// The binary form of queries to the key-value machine over the network. A query has the format version (u8: 1) and the key (the
-// rest, UTF-8). The answer is empty when the key does not exist; otherwise it has the index of the key's last write (varint),
-// which conditions of commands compare, and the value (the rest).
+// The binary form of queries to the key-value machine over the network. A query has the format
+// version (u8: 1) and the key (the rest, UTF-8). The answer is empty when the key does not exist;
+// otherwise it has the index of the key's last write (varint), which conditions of commands
+// compare, and the value (the rest).
 
 import { ByteWriter, MalformedBytesError, utf8Text, varintBytes } from '../../base/bytes.ts';
 import { isValidKey } from './command.ts';

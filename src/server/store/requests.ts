@@ -1,5 +1,5 @@
-// What a server asks the key-value machine of a partition, on its own node or on another one: queries of format 2, and their
-// answers. Format 1 is for other programs (`query.ts`).
+// What a server asks the key-value machine of a partition, on its own node or on another one:
+// queries of format 2, and their answers. Format 1 is for other programs (`query.ts`).
 
 import {
   block,
@@ -18,7 +18,10 @@ export const requestFormat = 2;
 /** Keys in one answer, which is then at most about half a MiB. */
 export const answeredKeysMax = 512;
 
-/** The first `limit` keys that begin with `prefix` and lie between `after` and `before`, both exclusive. */
+/**
+ * The first `limit` keys that begin with `prefix` and lie between `after` and `before`, both
+ * exclusive.
+ */
 export interface KeySelection {
   readonly prefix: string;
   readonly after: string | undefined;

@@ -1,7 +1,8 @@
-// Snapshots of a key-value machine: writes its state in pieces while writes to it continue, and reads it back from pieces of any
-// length. Format: version (u8), three zero bytes, number of keys (varint); for each key, ascending, the key (text), index,
-// term, bytes of the value (varints), the value; CRC-32 of everything before it (u32). Version 2 is written only with a
-// version floor (varint), which follows the number of keys.
+// Snapshots of a key-value machine: writes its state in pieces while writes to it continue, and
+// reads it back from pieces of any length. Format: version (u8), three zero bytes, number of keys
+// (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the
+// value; CRC-32 of everything before it (u32). Version 2 is written only with a version floor
+// (varint), which follows the number of keys.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
@@ -39,7 +40,10 @@ export function tableSnapshot(table: KeyTable, versionFloor: number): IterableIt
   return snapshot;
 }
 
-/** A snapshot of the state at the moment of its first piece. That piece is empty and comes at once, because a node applies no entries while it waits for the first piece. */
+/**
+ * A snapshot of the state at the moment of its first piece. That piece is empty and comes at once,
+ * because a node applies no entries while it waits for the first piece.
+ */
 export async function* moveSnapshot(
   move: TableMove,
   versionFloor: number,
@@ -69,7 +73,9 @@ function* piecesOf(view: TableView, versionFloor: number): Generator<Uint8Array,
   yield writer.finish();
 }
 
-/** @throws SNAPSHOT_CORRUPT the checksum or the version does not match, or the state is incomplete */
+/**
+ * @throws SNAPSHOT_CORRUPT the checksum or the version does not match, or the state is incomplete
+ */
 export async function readState(data: SnapshotData): Promise<ReadState> {
   const table = new KeyTable();
   try {
@@ -96,7 +102,10 @@ class StateReader {
   /** Bytes that arrived and were not read yet. */
   #rest: Uint8Array[] = [];
   #restBytes = 0;
-  /** The rest is read again when it has this many bytes: otherwise every piece of a long record would copy it. */
+  /**
+   * The rest is read again when it has this many bytes: otherwise every piece of a long record
+   * would copy it.
+   */
   #wantedBytes = 0;
   #pushedBytes = 0;
   #checksum = 0;

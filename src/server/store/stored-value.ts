@@ -1,4 +1,5 @@
-// What the key-value machine keeps for a key: shared by the machine, its snapshots and its answers to queries.
+// What the key-value machine keeps for a key: shared by the machine, its snapshots and its answers
+// to queries.
 
 import type { LogIndex, Term } from '../../index.ts';
 

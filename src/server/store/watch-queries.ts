@@ -1,5 +1,5 @@
-// What a watch asks the key-value machine of a partition, on its own node or on another one: queries of format 3, and their
-// answers.
+// What a watch asks the key-value machine of a partition, on its own node or on another one:
+// queries of format 3, and their answers.
 
 import {
   block,
@@ -30,7 +30,10 @@ export interface Change {
   readonly value: Uint8Array | undefined;
 }
 
-/** Asks for the changes of these hashes with versions above `after`; without it, only for the present version. */
+/**
+ * Asks for the changes of these hashes with versions above `after`; without it, only for the
+ * present version.
+ */
 export interface ChangesQuery extends Hashes {
   readonly after: number | undefined;
 }

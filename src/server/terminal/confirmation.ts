@@ -1,4 +1,5 @@
-// Asks the person at the terminal before a command destroys data. A script confirms with the command's `--confirm` instead.
+// Asks the person at the terminal before a command destroys data. A script confirms with the
+// command's `--confirm` instead.
 
 import { createInterface } from 'node:readline';
 import type { Command } from 'commander';

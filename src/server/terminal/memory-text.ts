@@ -1,4 +1,5 @@
-// The memory of a node in words, for `status`, `partitions` and `doctor`. The figures come as JSON, so what is absent is null.
+// The memory of a node in words, for `status`, `partitions` and `doctor`. The figures come as JSON,
+// so what is absent is null.
 
 import { sizeText } from '../../base/wording.ts';
 import type { MemoryLimit, MemoryStatus } from '../../index.ts';
@@ -16,7 +17,10 @@ export function memoryLines(nodeId: string, memory: MemoryStatus | undefined): s
   return [`memory of ${nodeId}: ${memoryText(memory)}`, ...(memory.isRefusing ? [refusal] : [])];
 }
 
-/** Each use against its limit. At 100 % puts are refused, which is before the process has used all of its memory. */
+/**
+ * Each use against its limit. At 100 % puts are refused, which is before the process has used all
+ * of its memory.
+ */
 export function memoryText(memory: MemoryStatus): string {
   const { process, stateBytes, quotaBytes, nearestLimit, fullness } = memory;
   const uses = [

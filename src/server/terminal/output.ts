@@ -1,17 +1,20 @@
 // Standard output and standard error of every command. Either may be a pipe whose reader has exited
-// (`kommander get KEY | head -1`) or a file on a full disk. Neither stops a command in the middle of its work.
+// (`kommander get KEY | head -1`) or a file on a full disk. Neither stops a command in the middle
+// of its work.
 
 import type { Command } from 'commander';
 import { FreeKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
 
-/** Whether the terminal's last line shows progress, and must be erased before anything is printed. */
+/**
+ * Whether the terminal's last line shows progress, and must be erased before anything is printed.
+ */
 let hasStatusLine = false;
 
 /**
- * From now on, the command ignores that the reader of its output has exited. When the output cannot be written for another
- * reason, it is incomplete, and the exit code is 1.
+ * From now on, the command ignores that the reader of its output has exited. When the output cannot
+ * be written for another reason, it is incomplete, and the exit code is 1.
  */
 export function guardOutput(program: Command): void {
   process.stderr.on('error', () => {});
@@ -73,7 +76,10 @@ export function printError(text: string): void {
   process.stderr.write(text);
 }
 
-/** Replaces or erases the last line of the terminal. The text is cut to fit: a wrapped line could not be erased. */
+/**
+ * Replaces or erases the last line of the terminal. The text is cut to fit: a wrapped line could
+ * not be erased.
+ */
 export function setStatusLine(text: string | undefined): void {
   if (text === undefined && !hasStatusLine) return;
   hasStatusLine = text !== undefined;

@@ -1,5 +1,5 @@
-// Progress of long work, on standard error. A terminal gets one line that is redrawn and disappears; a log gets a line now and
-// then. Quick work shows nothing.
+// Progress of long work, on standard error. A terminal gets one line that is redrawn and
+// disappears; a log gets a line now and then. Quick work shows nothing.
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
@@ -53,7 +53,10 @@ export async function withProgress<Result>(
   }
 }
 
-/** Calls `poll` now and then until `work` ends, for work that a node does. A poll that gets no answer is skipped. */
+/**
+ * Calls `poll` now and then until `work` ends, for work that a node does. A poll that gets no
+ * answer is skipped.
+ */
 export async function withPolling<Result>(
   work: Promise<Result>,
   poll: (signal: AbortSignal) => Promise<void>,

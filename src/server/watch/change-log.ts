@@ -1,6 +1,7 @@
-// The changes of a node's history as bytes outside V8's heap, oldest first. As objects they would be most of the heap of a busy
-// server. A change is its version, its weight, the bytes of its value plus one or 0 for a delete (varints), the key (text) and
-// the value. A change is found by its address, and addresses ascend across all chunks.
+// The changes of a node's history as bytes outside V8's heap, oldest first. As objects they would
+// be most of the heap of a busy server. A change is its version, its weight, the bytes of its value
+// plus one or 0 for a delete (varints), the key (text) and the value. A change is found by its
+// address, and addresses ascend across all chunks.
 
 import { must } from '../../base/assert.ts';
 import { ByteReader, tryWriteAscii, utf8Bytes, writeVarint } from '../../base/bytes.ts';
@@ -8,7 +9,10 @@ import { type Change, changeBytes } from '../store/watch-queries.ts';
 
 /** Bytes of a chunk, unless it is for a single change that needs more. */
 const chunkBytes = 65_536;
-/** A larger change that does not fit gets a chunk of its own, so that little of a chunk stays unused. */
+/**
+ * A larger change that does not fit gets a chunk of its own, so that little of a chunk stays
+ * unused.
+ */
 const sharedBytesMax = chunkBytes / 8;
 /** The four varints of a change. */
 const headBytesMax = 32;
@@ -24,7 +28,10 @@ interface Chunk<Owner> {
 export class ChangeLog<Owner> {
   /** The sum of `changeBytes` of the changes in the log. */
   bytes = 0;
-  /** The chunks by number. A chunk's number is the address of its first change divided by `chunkBytes`. */
+  /**
+   * The chunks by number. A chunk's number is the address of its first change divided by
+   * `chunkBytes`.
+   */
   readonly #chunks = new Map<number, Chunk<Owner>>();
   #lastNumber = -1;
   /** The chunk of the oldest change, and its offset and position there. */

@@ -1,6 +1,7 @@
-// The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not say which conditions held,
-// and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
-// Changes stay where they were made, and a split or merge only records a handover that points to their partition.
+// The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not
+// say which conditions held, and a merge deletes it. The history is not replicated state; a restart
+// rebuilds it from the entries that are applied again. Changes stay where they were made, and a
+// split or merge only records a handover that points to their partition.
 
 import { countBefore } from '../../base/binary-search.ts';
 import type { KeyMove, PartitionId } from '../../index.ts';
@@ -19,7 +20,10 @@ export const handoversMax = 1_024;
 /** The history of one replica. */
 export interface Track {
   readonly log: ChangeLog<Track>;
-  /** The addresses of the replica's changes in the log, ascending. Invariant: all changes with versions above `keptAfter` are among them. */
+  /**
+   * The addresses of the replica's changes in the log, ascending. Invariant: all changes with
+   * versions above `keptAfter` are among them.
+   */
   addresses: number[];
   /** The log has dropped this many at the beginning of `addresses`. */
   droppedCount: number;
@@ -33,7 +37,10 @@ export interface Track {
 }
 
 interface Handover extends Pick<KeyMove, 'range' | 'rangeVersion'> {
-  /** The changes of the range up to this version were made in the source, and later ones in the target. */
+  /**
+   * The changes of the range up to this version were made in the source, and later ones in the
+   * target.
+   */
   readonly version: number;
   /** Undefined if this node has not seen all changes of the source. */
   readonly source: Track | undefined;
@@ -81,7 +88,9 @@ export class History {
     track.version = version;
   }
 
-  /** @param version the version, at the entry of the move, of the partition whose log has that entry */
+  /**
+   * @param version the version, at the entry of the move, of the partition whose log has that entry
+   */
   noteMove(move: KeyMove, version: number): void {
     const { kind, range, rangeVersion } = move;
     const source = this.trackOf(move.sourceId);
@@ -112,20 +121,24 @@ export class History {
     const { owner: track, version } = this.#log.dropOldest();
     track.keptAfter = Math.max(track.keptAfter, version);
     track.droppedCount += 1;
-    // Shortening an array moves the rest of it, so the array is shortened only when the rest is the smaller part.
+    // Shortening an array moves the rest of it, so the array is shortened only when the rest is the
+    // smaller part.
     if (2 * track.droppedCount < track.addresses.length) return;
     track.addresses = track.addresses.slice(track.droppedCount);
     track.droppedCount = 0;
   }
 }
 
-/** The next changes of hashes that the track's partition owns now; undefined if some are not known. */
+/**
+ * The next changes of hashes that the track's partition owns now; undefined if some are not known.
+ */
 export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefined {
   const { fromHash, after = owner.version } = query;
   let { endHash } = query;
   let track = owner;
   let followed: Handover | undefined;
-  // Goes back to the partition that had the first hash at that version. Each handover is older than the one before.
+  // Goes back to the partition that had the first hash at that version. Each handover is older than
+  // the one before.
   for (;;) {
     const endVersion = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
     let latest: Handover | undefined;

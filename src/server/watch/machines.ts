@@ -1,4 +1,5 @@
-// The key-value machines of a node, connected to its history: they write to it, and answer the queries of watches from it.
+// The key-value machines of a node, connected to its history: they write to it, and answer the
+// queries of watches from it.
 
 import { must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';

@@ -1,7 +1,9 @@
-// A revision says for every hash up to which version a watcher has seen the changes of its keys. The versions of a hash only
-// grow, also through splits and merges, so a revision names no partition and means the same on every node.
-// As text it is base64url of: the format (u8, 1); a hash of the cluster's id (u32); one member's replica id (varint) and directory
-// id (u32); for each span its width, as the difference from the width before (zigzag varint), and its version (varint).
+// A revision says for every hash up to which version a watcher has seen the changes of its keys.
+// The versions of a hash only grow, also through splits and merges, so a revision names no
+// partition and means the same on every node. As text it is base64url of: the format (u8, 1); a
+// hash of the cluster's id (u32); one member's replica id (varint) and directory id (u32); for each
+// span its width, as the difference from the width before (zigzag varint), and its version
+// (varint).
 
 import { must } from '../../base/assert.ts';
 import { countBefore } from '../../base/binary-search.ts';
@@ -21,7 +23,10 @@ interface Span {
 /** Invariant: ascending, and the last one ends at `hashEnd`. */
 export type Revision = Span[];
 
-/** The cluster, as a node's status has it. A cluster that is formed again has the same id, but other directories for its replica ids. */
+/**
+ * The cluster, as a node's status has it. A cluster that is formed again has the same id, but other
+ * directories for its replica ids.
+ */
 export interface Issuer {
   readonly clusterId: string;
   readonly roster: readonly {
@@ -39,7 +44,10 @@ export function spanAt(revision: Revision, hash: number): Span {
   return must(revision[positionOf(revision, hash)], 'a revision covers every hash');
 }
 
-/** Raises the version of a range, which must lie within one span. Neighbours of the same version become one. */
+/**
+ * Raises the version of a range, which must lie within one span. Neighbours of the same version
+ * become one.
+ */
 export function advance(revision: Revision, { fromHash, endHash }: Hashes, version: number): void {
   const span = spanAt(revision, fromHash);
   if (version <= span.version) return;

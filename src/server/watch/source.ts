@@ -1,4 +1,6 @@
-// Gets changes by their hashes from the partitions that own them now, for all watchers of a server. Watchers that ask for the same changes at the same time share the answer. One feed per partition tells when there is more.
+// Gets changes by their hashes from the partitions that own them now, for all watchers of a server.
+// Watchers that ask for the same changes at the same time share the answer. One feed per partition
+// tells when there is more.
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../base/assert.ts';
@@ -26,7 +28,9 @@ import {
 } from '../store/watch-queries.ts';
 import { revisionGone } from './revision.ts';
 
-/** Milliseconds that a partition may be unavailable before the watchers are told to try elsewhere. */
+/**
+ * Milliseconds that a partition may be unavailable before the watchers are told to try elsewhere.
+ */
 export const patienceMs = 5_000;
 
 export interface SourceOptions {
@@ -82,7 +86,10 @@ export class ChangeSource {
     return hashOfKey(key, this.#keyRouting);
   }
 
-  /** A page with only the changes of its hashes. @throws REVISION_GONE, UPGRADE_NEEDED, and as a read */
+  /**
+   * A page with only the changes of its hashes.
+   * @throws REVISION_GONE, UPGRADE_NEEDED, and as a read
+   */
   changes(query: ChangesQuery): Promise<ChangesPage> {
     const ask = (): Promise<ChangesPage> =>
       this.#withOwner(query, (owner, endHash) => this.#pageOf(owner, { ...query, endHash }));
@@ -94,7 +101,10 @@ export class ChangeSource {
     return page;
   }
 
-  /** The next present keys of the hashes up to `endHash`, and the key to continue after, unless they are the last. */
+  /**
+   * The next present keys of the hashes up to `endHash`, and the key to continue after, unless they
+   * are the last.
+   */
   values(
     range: Hashes,
     selection: { readonly prefix: string; readonly after: string | undefined },
@@ -106,7 +116,10 @@ export class ChangeSource {
     });
   }
 
-  /** Asks the owner of the first hash. The request is repeated only after a completed split or merge of that partition. */
+  /**
+   * Asks the owner of the first hash. The request is repeated only after a completed split or merge
+   * of that partition.
+   */
   async #withOwner<Result>(
     { fromHash, endHash }: Hashes,
     ask: (owner: Owner, endHash: number) => Promise<Result>,
@@ -128,7 +141,8 @@ export class ChangeSource {
   }
 
   async #pageOf(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
-    // A node that seems to lack the revision may only be behind, or cut off from the other replicas.
+    // A node that seems to lack the revision may only be behind, or cut off from the other
+    // replicas.
     for (const consistency of ['local', 'linearizable'] as const) {
       if (consistency === 'local' && query.after === undefined) continue;
       const { answer, index } = await this.#query(

@@ -1,5 +1,6 @@
-// One watch: its revision, the ranges that it has yet to look at, and its events. It has no queue. It asks for a page when its
-// reader has taken the one before, so a slow reader only falls behind in the history.
+// One watch: its revision, the ranges that it has yet to look at, and its events. It has no queue.
+// It asks for a page when its reader has taken the one before, so a slow reader only falls behind
+// in the history.
 
 import type { Hashes } from '../../index.ts';
 import { hashEnd } from '../store/command.ts';
@@ -19,7 +20,10 @@ export interface Watcher {
   readonly source: ChangeSource;
   readonly issuer: Issuer;
   readonly prefix: string;
-  /** Invariant: once the watcher is ready, its events so far are exactly the changes up to this revision. */
+  /**
+   * Invariant: once the watcher is ready, its events so far are exactly the changes up to this
+   * revision.
+   */
   readonly revision: Revision;
   readonly due: Ranges;
   /** The list is complete, and events have ids. */
@@ -80,7 +84,10 @@ function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): 
   });
 }
 
-/** Keys that were written after the revision are left to the changes that follow, so no version comes twice. */
+/**
+ * Keys that were written after the revision are left to the changes that follow, so no version
+ * comes twice.
+ */
 async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
   const { source, prefix, revision } = watcher;
   yield markEvent('reset');

@@ -1,4 +1,5 @@
-// The open watches of a server: their number, their keep-alives and their end. Without a watch, nothing runs.
+// The open watches of a server: their number, their keep-alives and their end. Without a watch,
+// nothing runs.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Clock, KommanderNode, Timer } from '../../index.ts';
@@ -83,7 +84,11 @@ export class Watches {
     return watcher;
   }
 
-  /** Ends the newest watch of the address that has the most watches, unless `address` has about as many. @throws QUEUE_FULL */
+  /**
+   * Ends the newest watch of the address that has the most watches, unless `address` has about as
+   * many.
+   * @throws QUEUE_FULL
+   */
   #makeRoom(address: string): void {
     const streamsMax = this.#watchesMax;
     const message = `${streamsMax} watches are open, the maximum; use another node`;

@@ -1,5 +1,5 @@
-// Runs the clock contract against both clocks of this package, and against clocks that break one rule each: a suite is
-// worth what it refuses.
+// Runs the clock contract against both clocks of this package, and against clocks that break one
+// rule each: a suite is worth what it refuses.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -39,7 +39,10 @@ async function realSubject(): Promise<ClockSubject> {
   };
 }
 
-/** A clock under test whose time is that of `virtual`. Input of a simulation is a timer that a stall made late. */
+/**
+ * A clock under test whose time is that of `virtual`. Input of a simulation is a timer that a stall
+ * made late.
+ */
 function virtualSubject(virtual: VirtualClock, clock: Clock = virtual): ClockSubject {
   return {
     clock,

@@ -30,7 +30,8 @@ export interface DiscoverySubject {
 }
 
 /**
- * Registers the contract's tests. The runner's own timeout is what ends a discovery that never reports.
+ * Registers the contract's tests. The runner's own timeout is what ends a discovery that never
+ * reports.
  *
  * @param open makes a fresh subject for each test
  */

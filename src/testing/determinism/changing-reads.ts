@@ -1,4 +1,5 @@
-// Finds reads that change the state. A read runs on one replica, which then differs from the others.
+// Finds reads that change the state. A read runs on one replica, which then differs from the
+// others.
 
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { differenceOf, type Specimen, stepOf } from './differences.ts';

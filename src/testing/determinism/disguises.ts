@@ -1,5 +1,6 @@
-// Shows the code of a state machine a false clock and false random numbers, and notes which of them it reads. The global
-// functions are replaced only while a check runs, and all other code of the process gets the true values from them.
+// Shows the code of a state machine a false clock and false random numbers, and notes which of them
+// it reads. The global functions are replaced only while a check runs, and all other code of the
+// process gets the true values from them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import crypto from 'node:crypto';

@@ -1,4 +1,5 @@
-// Each way to test a machine names the clock, randomness and a read that changes the state, and lets correct machines pass.
+// Each way to test a machine names the clock, randomness and a read that changes the state, and
+// lets correct machines pass.
 
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';

@@ -1,5 +1,6 @@
-// The checker against histories that nobody wrote: all those of a few operations are judged as trying every order judges
-// them; those of a right machine are linearizable; wrong machines are caught, each at the right place.
+// The checker against histories that nobody wrote: all those of a few operations are judged as
+// trying every order judges them; those of a right machine are linearizable; wrong machines are
+// caught, each at the right place.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -28,7 +29,10 @@ import {
   keyValueModel,
 } from './models.ts';
 
-/** What a client does: how long it waits, how long the operation takes, and whether it learns the outcome. */
+/**
+ * What a client does: how long it waits, how long the operation takes, and whether it learns the
+ * outcome.
+ */
 interface Action<Input, Output> {
   readonly client: number;
   readonly waits: number;

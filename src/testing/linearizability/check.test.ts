@@ -1,5 +1,6 @@
-// What the checker says of histories that people have argued about: the queues and registers of Herlihy and Wing, reads
-// that are too old or too new, outcomes that nobody learnt. Then its bounds, and histories that make no sense.
+// What the checker says of histories that people have argued about: the queues and registers of
+// Herlihy and Wing, reads that are too old or too new, outcomes that nobody learnt. Then its
+// bounds, and histories that make no sense.
 
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';

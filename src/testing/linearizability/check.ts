@@ -40,7 +40,10 @@ export type LinearizabilityResult<Input, Output> =
 export interface UndecidedHistory {
   readonly verdict: 'unknown';
   readonly reason: 'timeLimit' | 'memoLimit';
-  /** The key that is not decided, the first one in the history if there are several; undefined for a model without keys. */
+  /**
+   * The key that is not decided, the first one in the history if there are several; undefined for a
+   * model without keys.
+   */
   readonly key: string | undefined;
   /** The most operations of known outcome that any tried order of the key could place. */
   readonly placedCount: number;

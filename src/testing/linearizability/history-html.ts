@@ -24,9 +24,10 @@ body { font: 14px/1.4 system-ui, sans-serif; margin: 2em; }
 `;
 
 /**
- * Draws `history` as a page: rows are clients, intervals are operations, a dotted end is an unknown outcome. With the
- * result of a check that found it illegal: all operations of the wrong key, those of the longest linearizable prefix
- * numbered in its order, the one that cannot be placed in red. Columns are no measure of time; times are in the titles.
+ * Draws `history` as a page: rows are clients, intervals are operations, a dotted end is an unknown
+ * outcome. With the result of a check that found it illegal: all operations of the wrong key, those
+ * of the longest linearizable prefix numbered in its order, the one that cannot be placed in red.
+ * Columns are no measure of time; times are in the titles.
  */
 export function historyHtml<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,

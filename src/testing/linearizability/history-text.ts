@@ -10,14 +10,17 @@ import {
 } from './picture.ts';
 
 export interface HistoryTextOptions<Input, Output> extends PictureOptions<Input, Output> {
-  /** Operations that are shown, 1 or more (default 24): the last ones before the one that cannot be placed. */
+  /**
+   * Operations that are shown, 1 or more (default 24): the last ones before the one that cannot be
+   * placed.
+   */
   readonly operationsMax?: number;
 }
 
 /**
- * Draws `history`. With the result of a check that found it illegal: the wrong key alone, numbers in the order of the
- * longest linearizable prefix, and `!!` at the operation that cannot be placed. An interval that ends in `...` has an
- * unknown outcome. Columns are no measure of time.
+ * Draws `history`. With the result of a check that found it illegal: the wrong key alone, numbers
+ * in the order of the longest linearizable prefix, and `!!` at the operation that cannot be placed.
+ * An interval that ends in `...` has an unknown outcome. Columns are no measure of time.
  *
  * @returns lines without one at the end that is empty
  */

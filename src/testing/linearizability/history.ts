@@ -10,15 +10,19 @@ import { KommanderError } from '../../base/errors.ts';
 export interface SequentialModel<State, Input, Output> {
   init(): State;
   /**
-   * The state after the operation, or undefined when the output is not possible in `state`. `output` is undefined
-   * when the outcome is unknown: whatever the machine would have answered is then fine.
+   * The state after the operation, or undefined when the output is not possible in `state`.
+   * `output` is undefined when the outcome is unknown: whatever the machine would have answered is
+   * then fine.
    */
   step(
     state: State,
     input: Input,
     output: Output | undefined,
   ): { readonly state: State } | undefined;
-  /** Whether two states are the same (default: whether their `hash` is; without one, whether they are deeply equal). */
+  /**
+   * Whether two states are the same (default: whether their `hash` is; without one, whether they
+   * are deeply equal).
+   */
   equals?(a: State, b: State): boolean;
   /**
    * A key that equal states share, for memoisation (default: `JSON.stringify` of the state). A
@@ -54,8 +58,8 @@ export interface StateMarks<State, Input, Output> {
   /** The only mark with which the operation is possible; undefined when there are several. */
   needs(input: Input, output: Output | undefined): string | undefined;
   /**
-   * The only mark that the operation can give to a state that did not bear it. Undefined when it leaves every state as
-   * it is.
+   * The only mark that the operation can give to a state that did not bear it. Undefined when it
+   * leaves every state as it is.
    */
   makes(input: Input, output: Output | undefined): string | undefined;
   /**

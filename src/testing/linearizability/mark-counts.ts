@@ -1,5 +1,6 @@
-// Which operations still need a mark, and which can still provide it: see `StateMarks`. A configuration is hopeless when
-// an operation that must be placed needs a mark that the state does not bear and that no operation is left to make.
+// Which operations still need a mark, and which can still provide it: see `StateMarks`. A
+// configuration is hopeless when an operation that must be placed needs a mark that the state does
+// not bear and that no operation is left to make.
 
 import type { KommanderError } from '../../base/errors.ts';
 import { invalidArgument } from '../../base/errors.ts';

@@ -1,4 +1,5 @@
-// The memo forgets nothing, mistakes nothing for something else, and knows what can do all that another can.
+// The memo forgets nothing, mistakes nothing for something else, and knows what can do all that
+// another can.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

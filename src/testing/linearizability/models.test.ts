@@ -1,5 +1,5 @@
-// The models, and what they tell a search about themselves: a hint that is wrong would make the checker wrong, so every
-// rule of the hints is tried on every small state, input and output.
+// The models, and what they tell a search about themselves: a hint that is wrong would make the
+// checker wrong, so every rule of the hints is tried on every small state, input and output.
 
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';

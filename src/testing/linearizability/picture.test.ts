@@ -1,4 +1,5 @@
-// Pictures of histories: what stands left of what, every operation once, nothing that a browser would run.
+// Pictures of histories: what stands left of what, every operation once, nothing that a browser
+// would run.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,6 +1,6 @@
-// Selects the operations of one key that a search has to place: those that return up to a cutoff. The cutoff is a number of
-// returns, at most the number of operations of known outcome. Operations that were called before the cutoff and return
-// later, or never, are optional.
+// Selects the operations of one key that a search has to place: those that return up to a cutoff.
+// The cutoff is a number of returns, at most the number of operations of known outcome. Operations
+// that were called before the cutoff and return later, or never, are optional.
 
 import { isDeepStrictEqual } from 'node:util';
 import { type HistoryOperation, isReadOnly, type SequentialModel } from './history.ts';

@@ -63,7 +63,10 @@ export interface Seat {
   livesCount: number;
   /** When its last process ended. */
   endedAtMs: number;
-  /** No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no use for the machine now. */
+  /**
+   * No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no
+   * use for the machine now.
+   */
   isLost: boolean;
   /**
    * The disk was emptied, damaged or replaced by an older image, and the cluster has not noticed

@@ -1,5 +1,7 @@
-// How a failure looks to a gRPC client: the status of each error code, and trailers that every client library can read.
-// The table is exhaustive, so that a new code does not compile without a status. Client libraries may repeat a call that ended with UNAVAILABLE, so this status is given only where nothing can have been written.
+// How a failure looks to a gRPC client: the status of each error code, and trailers that every
+// client library can read. The table is exhaustive, so that a new code does not compile without a
+// status. Client libraries may repeat a call that ended with UNAVAILABLE, so this status is given
+// only where nothing can have been written.
 
 import { Code, ConnectError } from '@connectrpc/connect';
 import { type ErrorCode, KommanderError } from '../../base/errors.ts';
@@ -100,7 +102,10 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
 const messageCharactersMax = 500;
 const detailsCharactersMax = 2_000;
 
-/** The failure of a call as its client sees it. An error that comes neither from Kommander nor from the RPC library is a bug, whose details the client does not get. */
+/**
+ * The failure of a call as its client sees it. An error that comes neither from Kommander nor from
+ * the RPC library is a bug, whose details the client does not get.
+ */
 export function callError(thrown: unknown): ConnectError {
   if (thrown instanceof ConnectError) return thrown;
   const error = clientError(thrown);
@@ -122,7 +127,8 @@ export function reportBug(observer: Observer, path: string, thrown: unknown): vo
 }
 
 function statusOf({ code, cause, mayHaveCommitted }: KommanderError): Code {
-  // The wait is aborted when the caller's deadline passes or the caller disconnects. The library's own error says which has happened.
+  // The wait is aborted when the caller's deadline passes or the caller disconnects. The library's
+  // own error says which has happened.
   if (code === 'ABORTED' && cause instanceof ConnectError) return cause.code;
   const status = grpcStatusOf[code];
   return status === Code.Unavailable && mayHaveCommitted ? Code.Unknown : status;

@@ -1,5 +1,6 @@
-// Loads the calls of other programs (`client-calls.ts`) when the first such call arrives. The RPC library is a third of all
-// that a node would load at its start, and many nodes never get such a call.
+// Loads the calls of other programs (`client-calls.ts`) when the first such call arrives. The RPC
+// library is a third of all that a node would load at its start, and many nodes never get such a
+// call.
 
 import type { HttpRequest, HttpResponse } from '../../net/index.ts';
 import type { ClientCalls, ClientCallsContext, ClientCallsOptions } from './client-calls.ts';
@@ -28,7 +29,8 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
     if (!callPath.test(request.url ?? '')) {
       other();
     } else if (calls === undefined) {
-      // Nothing of the body is read meanwhile. If the client disconnects meanwhile, the RPC library would miss the event, so the request is dropped.
+      // Nothing of the body is read meanwhile. If the client disconnects meanwhile, the RPC library
+      // would miss the event, so the request is dropped.
       let isGone = false;
       response.once('close', () => {
         isGone = true;

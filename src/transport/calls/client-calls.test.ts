@@ -1,5 +1,5 @@
-// What clients cannot do to a node: send too much, come in too great numbers, stay too long, or call without being
-// authorized. Over HTTP/2 and HTTP/1.1 alike.
+// What clients cannot do to a node: send too much, come in too great numbers, stay too long, or
+// call without being authorized. Over HTTP/2 and HTTP/1.1 alike.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

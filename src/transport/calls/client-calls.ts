@@ -1,6 +1,7 @@
-// The calls of other programs, through the RPC library: gRPC, gRPC-web and Connect, as protobuf or JSON, over HTTP/2 and
-// HTTP/1.1. They share the port with the stream of frames. This file bounds what clients can make a node hold, and authorizes
-// calls before anything of a request is parsed. What the calls do is in the services.
+// The calls of other programs, through the RPC library: gRPC, gRPC-web and Connect, as protobuf or
+// JSON, over HTTP/2 and HTTP/1.1. They share the port with the stream of frames. This file bounds
+// what clients can make a node hold, and authorizes calls before anything of a request is parsed.
+// What the calls do is in the services.
 
 import { type ConnectRouter, createConnectRouter, type Interceptor } from '@connectrpc/connect';
 import type {
@@ -41,7 +42,10 @@ export interface CallLimits {
   readonly streamsMax: number;
   /** Bytes of requests that are held, all together. */
   readonly bodyBytesHeldMax: number;
-  /** Milliseconds in which a client has to send its request, and to take the answer; then the client is disconnected. */
+  /**
+   * Milliseconds in which a client has to send its request, and to take the answer; then the client
+   * is disconnected.
+   */
   readonly clientMsMax: number;
 }
 
@@ -52,7 +56,9 @@ const defaultLimits: CallLimits = {
   clientMsMax: 60_000,
 };
 
-/** Bytes of a request that carries no data of the application, and of the fields around such data. */
+/**
+ * Bytes of a request that carries no data of the application, and of the fields around such data.
+ */
 const plainRequestBytesMax = 65_536;
 /** Milliseconds for which answers may still be sent when the port closes. */
 const farewellMsMax = 1_000;
@@ -67,8 +73,8 @@ export interface ClientCallsContext {
 
 export interface ClientCallsOptions {
   /**
-   * Called with the whole body as it was sent, before anything of it is parsed; what it throws is the answer. Health and
-   * reflection need no authorization.
+   * Called with the whole body as it was sent, before anything of it is parsed; what it throws is
+   * the answer. Health and reflection need no authorization.
    */
   readonly authorize?: (request: HttpRequest, body: Uint8Array) => void | Promise<void>;
   readonly limits?: Partial<CallLimits>;
@@ -78,8 +84,9 @@ export interface ClientCalls {
   /** Answers a request if it is one of these calls; returns whether it is. Never throws. */
   tryHandle(request: HttpRequest, response: HttpResponse): boolean;
   /**
-   * Resolves when all calls are answered, or after a second. Streams do not count. If the port closes earlier, clients see a lost
-   * connection, after which some libraries repeat a write by themselves.
+   * Resolves when all calls are answered, or after a second. Streams do not count. If the port
+   * closes earlier, clients see a lost connection, after which some libraries repeat a write by
+   * themselves.
    */
   answered(): Promise<void>;
 }
@@ -190,7 +197,8 @@ async function answerCall(state: CallsState, call: Call): Promise<void> {
       ? Promise.reject<Uint8Array>(tooMany('calls', limits.callsMax))
       : wholeBody(request, { bytesMax: requestBytesMax(state.context, handler), held });
   const answering = handler({ ...given, body: authorizedBody(state, call, body) });
-  // The node may work for a client that is gone, and a client may still be there when the node is done.
+  // The node may work for a client that is gone, and a client may still be there when the node is
+  // done.
   void Promise.allSettled([body, answering, gone]).then(([read]) => {
     state.callCount -= 1;
     if (read.status === 'fulfilled') held.bytes -= read.value.byteLength;
@@ -223,7 +231,9 @@ async function answerStream(state: CallsState, call: Call): Promise<void> {
 }
 
 /**
- * The request in the form of the RPC library. The library builds a URL with the host that the client names, which may be invalid: Node's own HTTP/2 leaves out the brackets of an IPv6 address. No call needs the host, so it is replaced.
+ * The request in the form of the RPC library. The library builds a URL with the host that the
+ * client names, which may be invalid: Node's own HTTP/2 leaves out the brackets of an IPv6 address.
+ * No call needs the host, so it is replaced.
  */
 function universalRequestOf({ request, response }: Call): UniversalServerRequest {
   const host = 'kommander';
@@ -250,7 +260,9 @@ async function* authorizedBody(
 }
 
 /**
- * The library percent-encodes more of an error's message than gRPC says, and clients such as grpc-js do not decode the surplus. A getter is needed because the trailers are complete only after the body.
+ * The library percent-encodes more of an error's message than gRPC says, and clients such as
+ * grpc-js do not decode the surplus. A getter is needed because the trailers are complete only
+ * after the body.
  */
 function withPlainMessage(answer: UniversalServerResponse): UniversalServerResponse {
   const { trailer } = answer;

@@ -1,5 +1,5 @@
-// The standard health service of gRPC. All services of a node are as healthy as the node: they serve while it takes part
-// in its cluster.
+// The standard health service of gRPC. All services of a node are as healthy as the node: they
+// serve while it takes part in its cluster.
 
 import type { ServiceImpl as Implementation } from '@connectrpc/connect';
 import { Code, ConnectError } from '@connectrpc/connect';
@@ -14,7 +14,9 @@ import {
 /** Milliseconds between two checks for clients that watch. */
 const watchMs = 1_000;
 
-/** @param services full names of the services whose health can be checked; '' stands for the node */
+/**
+ * @param services full names of the services whose health can be checked; '' stands for the node
+ */
 export function healthService(
   { calls, clock }: { readonly calls: NodeCalls; readonly clock: Clock },
   services: readonly string[],

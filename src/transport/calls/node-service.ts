@@ -1,4 +1,5 @@
-// The services of our own that clients call: from messages to the node's answers and back. This file checks the values that the message types leave open. The node checks what a request means.
+// The services of our own that clients call: from messages to the node's answers and back. This
+// file checks the values that the message types leave open. The node checks what a request means.
 
 import type { HandlerContext, ServiceImpl as Implementation } from '@connectrpc/connect';
 import { invalidArgument } from '../../base/errors.ts';

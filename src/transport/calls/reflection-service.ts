@@ -1,5 +1,6 @@
-// The standard reflection service of gRPC: tells tools which services there are and what their messages look like. Our
-// definitions import no others and have no extensions, so that one file answers every request.
+// The standard reflection service of gRPC: tells tools which services there are and what their
+// messages look like. Our definitions import no others and have no extensions, so that one file
+// answers every request.
 
 import {
   create,
@@ -38,7 +39,10 @@ interface Definitions {
   readonly messages: ReadonlySet<string>;
 }
 
-/** Adds the service, under its present and its former name, to a router whose other services are in `others`. */
+/**
+ * Adds the service, under its present and its former name, to a router whose other services are in
+ * `others`.
+ */
 export function addReflection(router: ConnectRouter, others: readonly DescFile[]): void {
   const definitions = definitionsOf([...others, ServerReflection.file, ServerReflectionAlpha.file]);
   const answerTo = (

@@ -1,5 +1,5 @@
-// Requests on the network: who is believed, what a user learns of a mistake, and the limits. The transport contract shows
-// that they are answered.
+// Requests on the network: who is believed, what a user learns of a mistake, and the limits. The
+// transport contract shows that they are answered.
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
@@ -41,7 +41,10 @@ const sent = Uint8Array.of(1, 2, 3);
 const shared = { mode: 'shared-secret', secrets: ['s'.repeat(32)] } as const;
 const introduction = { ':path': introduceRoute, [nodeIdHeader]: 'a' };
 
-/** A node that answers with the request. Its time stands still, so no limit of time is reached by accident. */
+/**
+ * A node that answers with the request. Its time stands still, so no limit of time is reached by
+ * accident.
+ */
 async function open(
   t: TestContext,
   wish: NodeWish & { security?: SecurityOptions | undefined; clock?: Clock },

@@ -1,5 +1,5 @@
-// What all transports do alike with direct requests (`Transport.ask`): the limits on size, number and time, and the errors. How a
-// request travels is decided in memory.ts and request-client.ts.
+// What all transports do alike with direct requests (`Transport.ask`): the limits on size, number
+// and time, and the errors. How a request travels is decided in memory.ts and request-client.ts.
 
 import { endpointProblem } from '../../base/endpoint.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';

@@ -1,5 +1,6 @@
-// The asking side of a direct request (request-wire.ts): how the answering node is authenticated, and what the user is told about a failure. Nothing is
-// logged here, since a node that joins repeats its request until it is answered.
+// The asking side of a direct request (request-wire.ts): how the answering node is authenticated,
+// and what the user is told about a failure. Nothing is logged here, since a node that joins
+// repeats its request until it is answered.
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -58,7 +59,9 @@ interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessio
 export class DirectClient {
   readonly #node: AskingNode;
   readonly #requests: PendingRequests;
-  /** Kept between requests, so that a name has one lookup at a time and its addresses take turns. */
+  /**
+   * Kept between requests, so that a name has one lookup at a time and its addresses take turns.
+   */
   readonly #addresses: Map<Endpoint, PeerAddresses> = new Map();
 
   constructor(node: AskingNode) {
@@ -75,7 +78,8 @@ export class DirectClient {
       });
     } finally {
       session?.destroy();
-      // The next request uses the next address even after an answer: a name may stand for several nodes, one of which is the asking node itself.
+      // The next request uses the next address even after an answer: a name may stand for several
+      // nodes, one of which is the asking node itself.
       this.#addresses.get(endpoint)?.noteFailure();
     }
   }
@@ -157,7 +161,10 @@ async function introduce({
   return { client, server, channelBinding };
 }
 
-/** A node of an earlier release takes the request for a client's call, and answers that the path is unknown or the signature is missing. */
+/**
+ * A node of an earlier release takes the request for a client's call, and answers that the path is
+ * unknown or the signature is missing.
+ */
 function isOfEarlierVersion({ body }: Reply): boolean {
   try {
     const { code } = decodeFailure(body);

@@ -1,5 +1,7 @@
-// A direct request on the network, for the gRPC and the REST transport alike: two HTTP requests on a connection of their own. In the first one the nodes introduce themselves, so that the request is sent, and read, only once the other side can be checked.
-// See "Direct requests" in docs/internals/wire-format.md.
+// A direct request on the network, for the gRPC and the REST transport alike: two HTTP requests on
+// a connection of their own. In the first one the nodes introduce themselves, so that the request
+// is sent, and read, only once the other side can be checked. See "Direct requests" in
+// docs/internals/wire-format.md.
 
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
@@ -16,13 +18,19 @@ import type { NetworkSettings } from '../shared/transport-options.ts';
 export const introduceRoute = '/v1/raft/introduce';
 export const askRoute = '/v1/raft/ask';
 
-/** Every response of these routes has this header, which tells a node that knows the routes from any other server. */
+/**
+ * Every response of these routes has this header, which tells a node that knows the routes from any
+ * other server.
+ */
 export const nodeIdHeader = 'kommander-node-id';
 export const digestHeader = 'kommander-digest';
 export const proofHeader = 'kommander-proof';
 const nonceHeader = 'kommander-nonce';
 
-/** Milliseconds for a direct request, on both sides: one `connectTimeoutMs` for connecting, and one for the answer. */
+/**
+ * Milliseconds for a direct request, on both sides: one `connectTimeoutMs` for connecting, and one
+ * for the answer.
+ */
 export function requestTimeoutMs({ connectTimeoutMs }: NetworkSettings): number {
   return 2 * connectTimeoutMs;
 }

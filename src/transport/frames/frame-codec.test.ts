@@ -1,5 +1,5 @@
-// Compares our codec with the code generated from the .proto: every item and message, in both directions, byte for
-// byte. Also decodes random and damaged bytes. `SEED=n` repeats a run.
+// Compares our codec with the code generated from the .proto: every item and message, in both
+// directions, byte for byte. Also decodes random and damaged bytes. `SEED=n` repeats a run.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

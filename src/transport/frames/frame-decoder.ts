@@ -1,8 +1,10 @@
-// Reads frames of `proto/kommander/v1/raft.proto`. Nothing is trusted: every length is checked against its frame, every run
-// of entries against its checksum. An item that is broken or unknown is skipped and counted, and the others are kept; a frame
-// whose own structure is broken is refused as a whole. Entries and payloads stay views of what was received.
-// Appends, heartbeats, forwarded proposals, requests for a read index and the responses to all of them are read by hand, since
-// every write, read or tick may need one. The generated code reads other items and refusals of proposals (generated-items.ts).
+// Reads frames of `proto/kommander/v1/raft.proto`. Nothing is trusted: every length is checked
+// against its frame, every run of entries against its checksum. An item that is broken or unknown
+// is skipped and counted, and the others are kept; a frame whose own structure is broken is refused
+// as a whole. Entries and payloads stay views of what was received. Appends, heartbeats, forwarded
+// proposals, requests for a read index and the responses to all of them are read by hand, since
+// every write, read or tick may need one. The generated code reads other items and refusals of
+// proposals (generated-items.ts).
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { decodeRun, readRunHeader } from '../../ports/run.ts';
@@ -24,7 +26,10 @@ import {
   WireReader,
 } from './wire-reader.ts';
 
-/** Broken items in one frame above which the frame itself is taken for broken: each one costs an exception. */
+/**
+ * Broken items in one frame above which the frame itself is taken for broken: each one costs an
+ * exception.
+ */
 const brokenItemsMax = 64;
 
 /** By field number of `FrameItem`: whether it holds a message. */
@@ -55,7 +60,8 @@ export class FrameDecoder {
   /**
    * Reads one frame.
    *
-   * @param bytes exactly one frame; what is decoded may keep views of it, so nobody may change the bytes afterwards
+   * @param bytes exactly one frame; what is decoded may keep views of it, so nobody may change the
+   *   bytes afterwards
    * @throws MALFORMED_MESSAGE the frame's structure is broken
    */
   decode(bytes: Uint8Array): DecodedFrame {

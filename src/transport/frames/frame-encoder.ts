@@ -1,8 +1,10 @@
-// Writes frames in the format of `proto/kommander/v1/raft.proto`, canonically: fields ascending, zeros left out. The
-// result is a list of chunks for a gather write, so that runs of entries go to the socket without being copied.
-// Small things are carved out of a slab that is never written again. Large frames are split between items. Appends,
-// heartbeats, votes, forwarded proposals, requests for a read index and the responses to all of them are written by hand, since every
-// write, read, tick or election may need one. The generated code writes other items and refusals of proposals (generated-items.ts).
+// Writes frames in the format of `proto/kommander/v1/raft.proto`, canonically: fields ascending,
+// zeros left out. The result is a list of chunks for a gather write, so that runs of entries go to
+// the socket without being copied. Small things are carved out of a slab that is never written
+// again. Large frames are split between items. Appends, heartbeats, votes, forwarded proposals,
+// requests for a read index and the responses to all of them are written by hand, since every
+// write, read, tick or election may need one. The generated code writes other items and refusals of
+// proposals (generated-items.ts).
 
 import { assert, unreachable } from '../../base/assert.ts';
 import { varintBytes, writeVarint } from '../../base/bytes.ts';
@@ -31,7 +33,10 @@ import { encodeHeartbeatRun, heartbeatRunAt, runRowsIn } from './heartbeat-runs.
 import { bytesTag, frameField, itemField, varintTag } from './wire-fields.ts';
 
 const slabBytes = 65_536;
-/** Parts up to this size are copied into the slab: one more buffer in a gather write costs more than the copy. */
+/**
+ * Parts up to this size are copied into the slab: one more buffer in a gather write costs more than
+ * the copy.
+ */
 const copyBytesMax = 4_096;
 /** Room for an item that holds a few numbers: its lengths then take one byte each. */
 const shortItemBytesMax = 128;
@@ -78,7 +83,10 @@ export class FrameEncoder {
     this.#runRowsMax = runRowsIn(options.frameBytesMax);
   }
 
-  /** @param version the protocol that the receiver speaks: with version 1, heartbeats are not combined into runs */
+  /**
+   * @param version the protocol that the receiver speaks: with version 1, heartbeats are not
+   *   combined into runs
+   */
   encode(frame: Frame, version: number): EncodeResult {
     const frames: EncodedFrame[] = [];
     let oversizedCount = 0;
@@ -157,7 +165,9 @@ export class FrameEncoder {
     this.#segmentStart = 0;
   }
 
-  /** Ends the open frame when `itemBytes` more would be too many, or when it has reached its target. */
+  /**
+   * Ends the open frame when `itemBytes` more would be too many, or when it has reached its target.
+   */
   #makeRoom(itemBytes: number, frames: EncodedFrame[]): void {
     if (this.#isFrameOpen) {
       const { frameBytesTarget, frameBytesMax } = this.#options;
@@ -224,7 +234,10 @@ export class FrameEncoder {
     return true;
   }
 
-  /** Begins an item whose size is known, in this frame or in another one. There is room for its first fields. */
+  /**
+   * Begins an item whose size is known, in this frame or in another one. There is room for its
+   * first fields.
+   */
   #tryBegin(itemBytes: number, frames: EncodedFrame[]): boolean {
     const totalBytes = 1 + varintBytes(itemBytes) + itemBytes;
     if (totalBytes + shortItemBytesMax > this.#options.frameBytesMax) return false;
@@ -251,7 +264,9 @@ export class FrameEncoder {
   }
 }
 
-/** A message with a repeated field of bytes, which are written without copying if they are large. */
+/**
+ * A message with a repeated field of bytes, which are written without copying if they are large.
+ */
 interface LongItem {
   readonly partitionId: PartitionId;
   readonly field: number;

@@ -1,6 +1,7 @@
-// Items of a frame that are rare enough for the code generated from `proto/kommander/v1/raft.proto`. `FrameEncoder` and
-// `FrameDecoder` write and read by hand what every write, read or tick may need, several times as fast. The fields of a
-// message have the same names here and in the .proto, so a new message needs no code but its case in `decodeItem`.
+// Items of a frame that are rare enough for the code generated from
+// `proto/kommander/v1/raft.proto`. `FrameEncoder` and `FrameDecoder` write and read by hand what
+// every write, read or tick may need, several times as fast. The fields of a message have the same
+// names here and in the .proto, so a new message needs no code but its case in `decodeItem`.
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -38,7 +39,8 @@ function fieldsOf(item: FrameItem): object {
 }
 
 /**
- * Decodes a `FrameItem`, without the checks that are the same for all kinds. What it returns may hold views of `bytes`.
+ * Decodes a `FrameItem`, without the checks that are the same for all kinds. What it returns may
+ * hold views of `bytes`.
  *
  * @returns undefined when it is of a kind that is not read here
  * @throws MalformedBytesError
@@ -115,7 +117,10 @@ function parse(bytes: Uint8Array): GeneratedItem {
   }
 }
 
-/** A generated message as the rest of the program has it: numbers instead of bigints, and nothing of the library. */
+/**
+ * A generated message as the rest of the program has it: numbers instead of bigints, and nothing of
+ * the library.
+ */
 type Plain<Value> = Value extends bigint
   ? number
   : Value extends Uint8Array

@@ -1,5 +1,5 @@
-// Heartbeats of many partitions in one item: the same messages in the same order, in the bytes of the
-// published format, with memory in proportion to the bytes. `SEED=n` repeats a run.
+// Heartbeats of many partitions in one item: the same messages in the same order, in the bytes of
+// the published format, with memory in proportion to the bytes. `SEED=n` repeats a run.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -62,7 +62,9 @@ const message: fc.Arbitrary<PeerMessage> = fc.oneof(
   fc.record({ type: fc.constant('heartbeatResponse' as const), ...envelope, readRound: round }),
   fc.record({ type: fc.constant('timeoutNow' as const), ...envelope }),
 );
-/** Partitions with the messages of one template, so that there are runs, and in between their ends. */
+/**
+ * Partitions with the messages of one template, so that there are runs, and in between their ends.
+ */
 const items: fc.Arbitrary<FrameItem[]> = fc
   .array(
     fc.record({

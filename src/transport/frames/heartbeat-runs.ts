@@ -1,6 +1,6 @@
-// Heartbeats of many partitions in one item of a frame (protocol 2). A node with thousands of idle partitions sends little
-// else, and packed columns take a few bytes per heartbeat instead of a whole message. Only consecutive heartbeats are
-// combined, so that the order of messages is kept.
+// Heartbeats of many partitions in one item of a frame (protocol 2). A node with thousands of idle
+// partitions sends little else, and packed columns take a few bytes per heartbeat instead of a
+// whole message. Only consecutive heartbeats are combined, so that the order of messages is kept.
 
 import { assert } from '../../base/assert.ts';
 import { ByteWriter, MalformedBytesError, writeVarint } from '../../base/bytes.ts';
@@ -17,7 +17,9 @@ const runRowsMin = 4;
 const numberBytesMax = 8;
 const rowBytesMax = 4 * numberBytesMax;
 const rowBytesUsual = 8;
-/** Sender, receiver, the tags and lengths of the columns, and what surrounds the run in its frame. */
+/**
+ * Sender, receiver, the tags and lengths of the columns, and what surrounds the run in its frame.
+ */
 const headBytesMax = 256;
 
 /** Fields of `HeartbeatRun`. */
@@ -36,7 +38,10 @@ export interface HeartbeatRun {
   readonly items: readonly HeartbeatItem[];
 }
 
-/** The number of heartbeats that always fits into a frame of `frameBytesMax` bytes; 0 if no run fits. */
+/**
+ * The number of heartbeats that always fits into a frame of `frameBytesMax` bytes; 0 if no run
+ * fits.
+ */
 export function runRowsIn(frameBytesMax: number): number {
   const rows = Math.floor((frameBytesMax - headBytesMax) / rowBytesMax);
   return rows < runRowsMin ? 0 : Math.min(runRowsMax, rows);
@@ -84,7 +89,8 @@ function mayFollow(last: HeartbeatItem, next: HeartbeatItem): boolean {
 export function encodeHeartbeatRun({ type, from, to, items }: HeartbeatRun): Uint8Array {
   assert(items.length > 0, 'a run has rows');
   assert(items.length <= runRowsMax, 'a run has at most runRowsMax rows');
-  // Each column is written to its own part of a buffer, with room for the largest numbers, and then copied.
+  // Each column is written to its own part of a buffer, with room for the largest numbers, and then
+  // copied.
   const partBytes = items.length * numberBytesMax;
   const columns = new Uint8Array(4 * partBytes);
   let stepsEnd = 0;

@@ -1,11 +1,14 @@
-// Numbers of the fields that are written and read by hand, as `proto/kommander/v1/raft.proto` publishes them. Tags are
-// field * 8 + wire type.
+// Numbers of the fields that are written and read by hand, as `proto/kommander/v1/raft.proto`
+// publishes them. Tags are field * 8 + wire type.
 
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 
 export const frameField = { timestamp: 1, items: 2, proof: 3, signature: 15 } as const;
 
-/** Fields of `FrameItem`. The fields of all other messages and kinds are known to the generated code alone. */
+/**
+ * Fields of `FrameItem`. The fields of all other messages and kinds are known to the generated code
+ * alone.
+ */
 export const itemField = {
   partitionId: 1,
   appendEntries: 2,

@@ -1,5 +1,6 @@
-// Reads the wire format of Protocol Buffers: tags, varints, lengths. Also the checks that all readers of frames share. A
-// reader never leaves its message, and throws `MalformedBytesError` if the message is incomplete.
+// Reads the wire format of Protocol Buffers: tags, varints, lengths. Also the checks that all
+// readers of frames share. A reader never leaves its message, and throws `MalformedBytesError` if
+// the message is incomplete.
 
 import { MalformedBytesError, zeroBytes } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -77,12 +78,16 @@ export class WireReader {
 
 /** This many elements of a message may be as short as the format allows. */
 const shortListedMax = 65_536;
-/** Every further element must take this many bytes, as each entry with a type, each item and each acceptance does. */
+/**
+ * Every further element must take this many bytes, as each entry with a type, each item and each
+ * acceptance does.
+ */
 const listedBytesMin = 8;
 
 /**
- * Checks the number of elements in a message. In memory each takes many times the two bytes that it needs at least on the
- * wire, and the memory for a peer's message must stay in proportion to its size.
+ * Checks the number of elements in a message. In memory each takes many times the two bytes that it
+ * needs at least on the wire, and the memory for a peer's message must stay in proportion to its
+ * size.
  *
  * @throws MalformedBytesError
  */
@@ -97,15 +102,16 @@ export function viewOf(bytes: Uint8Array, start: number, end: number): Uint8Arra
 }
 
 /**
- * For bytes that may be kept for long: a view if it fills a good part of its buffer, otherwise a copy, so that a small
- * value does not keep a whole received chunk in memory.
+ * For bytes that may be kept for long: a view if it fills a good part of its buffer, otherwise a
+ * copy, so that a small value does not keep a whole received chunk in memory.
  */
 export function ownedBytes(view: Uint8Array): Uint8Array {
   return isWorthKeeping(view, view.byteLength) ? view : view.slice();
 }
 
 /**
- * Like `ownedBytes`, for a run. The copy of a run may share a buffer with other runs. Bytes for a caller must not share one, because the caller may transfer their buffer.
+ * Like `ownedBytes`, for a run. The copy of a run may share a buffer with other runs. Bytes for a
+ * caller must not share one, because the caller may transfer their buffer.
  *
  * @param keptBytes how many bytes of the same buffer are kept equally long, including `view`
  */
@@ -137,12 +143,16 @@ export function checkReplica(replicaId: ReplicaId): void {
 const fieldMax = 15;
 
 /**
- * Splits a message into its fields, and keeps numbers and byte fields by field number; the last value of a field counts. It
- * is reused for the next message, so that reading allocates only what it returns.
+ * Splits a message into its fields, and keeps numbers and byte fields by field number; the last
+ * value of a field counts. It is reused for the next message, so that reading allocates only what
+ * it returns.
  */
 export class FieldReader {
   readonly #reader: WireReader = new WireReader();
-  /** This is not a typed array, because V8 would box the values of one, and with them every term and index of every core. */
+  /**
+   * This is not a typed array, because V8 would box the values of one, and with them every term and
+   * index of every core.
+   */
   readonly #numbers: (number | undefined)[] = Array.from({ length: fieldMax + 1 });
   /** Bit n is set if field n was present and a number. */
   #presentBits = 0;

@@ -1,9 +1,11 @@
-// Signs and checks the frames of a stream with a shared secret. The signature is the last field of a frame: an HMAC-SHA256
-// over the frame's number on the stream and all bytes before the field. Both sides count the number and do not send it, so
-// that a frame that is repeated, missing or out of order fails like a changed one.
+// Signs and checks the frames of a stream with a shared secret. The signature is the last field of
+// a frame: an HMAC-SHA256 over the frame's number on the stream and all bytes before the field.
+// Both sides count the number and do not send it, so that a frame that is repeated, missing or out
+// of order fails like a changed one.
 //
-// For small frames the two hashes of HMAC are computed here, without allocating: 1.1 µs to sign or check a frame of 16 to 200
-// bytes, where `createHmac` takes 1.8 µs. Above 16 KiB it makes no difference: 0.7 ms for 1 MiB.
+// For small frames the two hashes of HMAC are computed here, without allocating: 1.1 µs to sign or
+// check a frame of 16 to 200 bytes, where `createHmac` takes 1.8 µs. Above 16 KiB it makes no
+// difference: 0.7 ms for 1 MiB.
 
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import { assert, must } from '../../base/assert.ts';
@@ -18,7 +20,10 @@ import { prefixBytes } from './grpc-framing.ts';
 export const signatureFieldBytes = 34;
 /** The first byte of the field. Its length follows. */
 const signatureTag: number = bytesTag(frameField.signature);
-/** A last chunk up to this size is copied into the buffer of the signature: one more chunk costs more than the copy. */
+/**
+ * A last chunk up to this size is copied into the buffer of the signature: one more chunk costs
+ * more than the copy.
+ */
 const copyBytesMax = 4_096;
 /** Frames up to this size are copied and hashed in one call. */
 const oneCallBytesMax = 16_384;
@@ -38,8 +43,8 @@ export class FrameSigner {
   }
 
   /**
-   * Numbers and signs `frame`. Every signed frame must be sent, in the order of the calls, so sign a frame only when it can no
-   * longer be dropped.
+   * Numbers and signs `frame`. Every signed frame must be sent, in the order of the calls, so sign
+   * a frame only when it can no longer be dropped.
    *
    * @param frame with `prefixBytes` of headroom, which is not signed; call `sealPrefix` afterwards
    */
@@ -72,7 +77,8 @@ export class FrameChecker {
   /**
    * Checks the next message of the stream, and returns a view of it without its signature.
    *
-   * @throws NOT_AUTHENTICATED it is not signed, or not what was signed at this position; the stream must end
+   * @throws NOT_AUTHENTICATED it is not signed, or not what was signed at this position; the stream
+   *   must end
    */
   check(message: Uint8Array): Uint8Array {
     const bodyBytes = message.byteLength - signatureFieldBytes;
@@ -118,7 +124,8 @@ class Signatures {
   /**
    * The signature of the next frame, one character per byte.
    *
-   * @param skippedBytes headroom in the first chunk, which is not part of the message; shorter than the frame's number
+   * @param skippedBytes headroom in the first chunk, which is not part of the message; shorter than
+   *   the frame's number
    */
   next(chunks: readonly Uint8Array[], skippedBytes: number): string {
     writeUint53(this.#head, blockBytes, this.#number);

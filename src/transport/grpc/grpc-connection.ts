@@ -1,5 +1,5 @@
-// The calling side of a stream of frames over gRPC: an HTTP/2 session with one stream. Its request carries our frames, and its
-// response the peer's answers to the handshake.
+// The calling side of a stream of frames over gRPC: an HTTP/2 session with one stream. Its request
+// carries our frames, and its response the peer's answers to the handshake.
 
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from 'node:http2';
 import { isKommanderError } from '../../base/errors.ts';

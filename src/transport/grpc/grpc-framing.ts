@@ -1,5 +1,6 @@
-// What gRPC puts around messages: the five-byte prefix, the metadata with the handshake, and the events of the response.
-// Written by hand over node:http2, and compatible with any implementation of gRPC.
+// What gRPC puts around messages: the five-byte prefix, the metadata with the handshake, and the
+// events of the response. Written by hand over node:http2, and compatible with any implementation
+// of gRPC.
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
@@ -27,7 +28,10 @@ export const streamPath = '/kommander.v1.Raft/Stream';
 export const grpcContentType = 'application/grpc+proto';
 /** In front of every message: one byte of flags, and four bytes of length, big-endian. */
 export const prefixBytes = 5;
-/** Bytes allocated when the length of a message is known, enough for a usual full frame; more only as they arrive. */
+/**
+ * Bytes allocated when the length of a message is known, enough for a usual full frame; more only
+ * as they arrive.
+ */
 const partialBytesMin = 1_114_112;
 /** Characters of a cluster id in a handshake. */
 const clusterIdCharsMax = 256;
@@ -245,7 +249,10 @@ function badHandshake(name: string): KommanderError {
   return malformed(`the header kommander-${name} of the handshake is missing or invalid`);
 }
 
-/** The event that accepts a handshake, with prefix. The caller encodes its frames for `protocolVersion` from now on. */
+/**
+ * The event that accepts a handshake, with prefix. The caller encodes its frames for
+ * `protocolVersion` from now on.
+ */
 export function acceptedEvent(
   identity: Omit<NodeIdentity, 'startId'>,
   protocolVersion: number,

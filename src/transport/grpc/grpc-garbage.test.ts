@@ -1,5 +1,5 @@
-// Invalid data from unauthenticated callers: damaged, oversized, random and late bytes. After every attack a valid peer
-// must still be served. `SEED=n` repeats a run.
+// Invalid data from unauthenticated callers: damaged, oversized, random and late bytes. After every
+// attack a valid peer must still be served. `SEED=n` repeats a run.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
-// The wire is standard gRPC: other implementations call our server, and our client calls theirs, for the stream of
-// frames as well as for the status.
+// The wire is standard gRPC: other implementations call our server, and our client calls theirs,
+// for the stream of frames as well as for the status.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,6 @@
-// The called side of a stream of frames over gRPC: takes a handshake, asks for a proof if there is a shared secret, then takes
-// frames. A caller that is refused or sends malformed data is told why, and disconnected.
+// The called side of a stream of frames over gRPC: takes a handshake, asks for a proof if there is
+// a shared secret, then takes frames. A caller that is refused or sends malformed data is told why,
+// and disconnected.
 
 import {
   type Http2Session,
@@ -36,8 +37,9 @@ import {
 const proofMessageBytesMax = 64;
 
 /**
- * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other programs may use one connection
- * for all lanes, and open new streams before the old ones have ended.
+ * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other
+ * programs may use one connection for all lanes, and open new streams before the old ones have
+ * ended.
  */
 const sessionStreamsMax = 4;
 /** Open streams of frames, by connection. */
@@ -94,7 +96,8 @@ function countStream(stream: ServerHttp2Stream): void {
     streamCounts.set(session, count);
     return count;
   };
-  // A peer's connection is never closed for being idle or to make room, so it must not stay open without frames.
+  // A peer's connection is never closed for being idle or to make room, so it must not stay open
+  // without frames.
   stream.on('close', () => {
     if (change(-1) === 0) session.close();
   });
@@ -225,7 +228,10 @@ const statusOfRefusal: Readonly<Partial<Record<string, number>>> = {
   WRONG_CERTIFICATE: grpcStatus.unauthenticated,
 };
 
-/** Sends the reason, and closes the stream and then the session: a refused caller has no further use for it. */
+/**
+ * Sends the reason, and closes the stream and then the session: a refused caller has no further use
+ * for it.
+ */
 function endWithEvent({ gate, stream, proven }: Call, error: KommanderError): void {
   gate.closeAfter(stream);
   stream.end(refusedEvent(error, proven));

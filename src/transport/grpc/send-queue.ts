@@ -1,11 +1,14 @@
-// Frames that wait to be sent to one peer in one lane, with a limit of frames and bytes. Frames beyond the limit are dropped, and
-// Raft sends their content again. Bytes that the stream has buffered count too.
+// Frames that wait to be sent to one peer in one lane, with a limit of frames and bytes. Frames
+// beyond the limit are dropped, and Raft sends their content again. Bytes that the stream has
+// buffered count too.
 
 import type { Writable } from 'node:stream';
 import { must } from '../../base/assert.ts';
 import type { EncodedFrame } from '../frames/frame-encoder.ts';
 
-/** Bytes that the stream may buffer. Further frames wait in this queue, where each one is counted. */
+/**
+ * Bytes that the stream may buffer. Further frames wait in this queue, where each one is counted.
+ */
 const streamBytesMax = 1_048_576;
 
 interface WaitingFrame {
@@ -31,7 +34,10 @@ export class SendQueue {
   /** `end` was called. */
   #isEnding = false;
 
-  /** @param seal finishes a frame before it is sent. Called in the order of the frames, and not for dropped ones */
+  /**
+   * @param seal finishes a frame before it is sent. Called in the order of the frames, and not for
+   *   dropped ones
+   */
   constructor(
     limits: SendQueueLimits,
     stream: Writable,

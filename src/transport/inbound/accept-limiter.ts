@@ -1,6 +1,7 @@
-// Limits the rate at which new connections are accepted. Each connection costs time, for the TLS handshake above all, before the node
-// knows whether it comes from a peer, so a flood could starve the peers. Connections beyond the rate wait unread. IP
-// addresses take turns, so that a flood from one address does not delay the others.
+// Limits the rate at which new connections are accepted. Each connection costs time, for the TLS
+// handshake above all, before the node knows whether it comes from a peer, so a flood could starve
+// the peers. Connections beyond the rate wait unread. IP addresses take turns, so that a flood from
+// one address does not delay the others.
 
 import type { Clock, Timer } from '../../ports/clock.ts';
 
@@ -36,7 +37,10 @@ export class AcceptLimiter {
     this.#countedMs = clock.monotonicMs();
   }
 
-  /** Accepts a connection now or later, or rejects it. One of its callbacks is called once, unless it is removed first. */
+  /**
+   * Accepts a connection now or later, or rejects it. One of its callbacks is called once, unless
+   * it is removed first.
+   */
   enter(connection: WaitingConnection): void {
     this.#count();
     if (this.#waitingCount === 0 && this.#allowance >= 1) {
@@ -87,7 +91,10 @@ export class AcceptLimiter {
     if (this.#waitingCount > 0) this.#timer = this.#clock.setTimer(turnMs, () => this.#turn());
   }
 
-  /** Rejects the last connection of the longest queue. So a flood loses its own connections, and the others get their turn. */
+  /**
+   * Rejects the last connection of the longest queue. So a flood loses its own connections, and the
+   * others get their turn.
+   */
   #rejectOne(): void {
     let longest: WaitingConnection[] = [];
     for (const line of this.#waiting.values()) if (line.length > longest.length) longest = line;

@@ -3,8 +3,9 @@
 import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 
 /**
- * Answers a request and closes its stream once the answer is written, even if the caller is still sending. Closing earlier
- * could cancel the answer, since only the end of a body tells when it was written.
+ * Answers a request and closes its stream once the answer is written, even if the caller is still
+ * sending. Closing earlier could cancel the answer, since only the end of a body tells when it was
+ * written.
  *
  * @param text one line for people
  */

@@ -1,6 +1,6 @@
-// The peers that are connected to this node, by lane. A newer connection of the same process replaces the older one, which may
-// still deliver what is in flight. When a second process connects with the identity of a connected one, the older one is asked
-// whether it is alive.
+// The peers that are connected to this node, by lane. A newer connection of the same process
+// replaces the older one, which may still deliver what is in flight. When a second process connects
+// with the identity of a connected one, the older one is asked whether it is alive.
 
 import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
@@ -13,7 +13,9 @@ import type { Secret } from '../security/secret-ring.ts';
 
 /** Milliseconds that a replaced lane has to deliver what is in flight. */
 const finishMsMax = 2_000;
-/** Milliseconds that a connected process has to answer when another one connects with its identity. */
+/**
+ * Milliseconds that a connected process has to answer when another one connects with its identity.
+ */
 const challengeMsMax = 1_000;
 
 /** An inbound lane whose handshake was accepted. */
@@ -22,7 +24,10 @@ export interface InboundLane {
   readonly session: Http2Session;
   /** The secret that the peer authenticated with; undefined without a shared secret. */
   readonly secret: Secret | undefined;
-  /** Closes the lane, so that nothing more is received. The lane is no longer listed when this returns. */
+  /**
+   * Closes the lane, so that nothing more is received. The lane is no longer listed when this
+   * returns.
+   */
   end(): void;
 }
 
@@ -30,7 +35,10 @@ export interface InboundLane {
 export class InboundLanes {
   readonly #clock: Clock;
   readonly #lanes: Map<string, InboundLane> = new Map();
-  /** Lanes replaced by a newer one of the same process, at most one each. Invariant: the newer one is in `#lanes`. */
+  /**
+   * Lanes replaced by a newer one of the same process, at most one each. Invariant: the newer one
+   * is in `#lanes`.
+   */
   readonly #former: Map<string, FormerLane> = new Map();
   /** Lanes whose process is being checked, and who waits for the result. */
   readonly #challenges: Map<InboundLane, Challenge> = new Map();
@@ -74,7 +82,10 @@ export class InboundLanes {
     this.#former.set(key, { lane: present, deadline });
   }
 
-  /** Removes a closed lane. Idempotent. The lane that it had replaced is valid again: its peer may not know of the new one. */
+  /**
+   * Removes a closed lane. Idempotent. The lane that it had replaced is valid again: its peer may
+   * not know of the new one.
+   */
   remove(lane: InboundLane): void {
     const key = keyOf(lane.handshake);
     const former = this.#former.get(key);
@@ -105,12 +116,13 @@ export class InboundLanes {
   }
 
   /**
-   * A process that is gone does not answer, and the new one takes its place. If it answers, two processes have the same
-   * identity and could vote twice, so the new one is refused.
+   * A process that is gone does not answer, and the new one takes its place. If it answers, two
+   * processes have the same identity and could vote twice, so the new one is refused.
    */
   #challenge(rival: InboundLane, tell: (isAlive: boolean) => void): void {
     const present = this.#challenges.get(rival);
-    // A session allows only a few PINGs at a time and fails the others, so all waiting callers share one PING.
+    // A session allows only a few PINGs at a time and fails the others, so all waiting callers
+    // share one PING.
     if (present !== undefined) {
       present.asking.push(tell);
       return;

@@ -1,6 +1,7 @@
-// The node's port. It accepts TCP or TLS connections with HTTP/2 or HTTP/1.1, told apart by ALPN or by the first bytes.
-// Limits for connections that have not authenticated as a peer: how many are accepted per second (accept-limiter.ts), short
-// timeouts, and the oldest are closed first when the limit is reached. network-server.ts handles the requests.
+// The node's port. It accepts TCP or TLS connections with HTTP/2 or HTTP/1.1, told apart by ALPN or
+// by the first bytes. Limits for connections that have not authenticated as a peer: how many are
+// accepted per second (accept-limiter.ts), short timeouts, and the oldest are closed first when the
+// limit is reached. network-server.ts handles the requests.
 
 import { createServer as createHttpServer, type Server as HttpServer } from 'node:http';
 import { createServer as createHttp2Server, type Http2Server, type Http2Session } from 'node:http2';
@@ -22,8 +23,8 @@ import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
 /** HTTP/2 connections begin with these bytes, HTTP/1.1 requests never do. */
 const http2Beginning = Buffer.from('PRI');
 /**
- * Connections accepted per second. When a cluster of a hundred nodes starts, each node gets 200. With TLS each one costs
- * about a millisecond of the node's only thread.
+ * Connections accepted per second. When a cluster of a hundred nodes starts, each node gets 200.
+ * With TLS each one costs about a millisecond of the node's only thread.
  */
 const acceptsPerSecondMax = { cleartext: 1_000, encrypted: 250 } as const;
 /** Timeout of an HTTP/1.1 request, in multiples of `connectTimeoutMs`: 30 s by default. */
@@ -102,7 +103,9 @@ export function remoteEndpoint(socket: Http2Session['socket'] | undefined): Endp
 
 type HttpServers = Pick<Listener, 'http1' | 'http2'>;
 
-/** Both ends of a TCP connection. They are the same for the sockets of TLS and HTTP/2 on top of it. */
+/**
+ * Both ends of a TCP connection. They are the same for the sockets of TLS and HTTP/2 on top of it.
+ */
 type ConnectionKey = string;
 
 function keyOf({ remoteAddress, remotePort, localAddress }: Http2Session['socket']): ConnectionKey {
@@ -193,7 +196,10 @@ function dropConnection({ counters }: NetworkNode, socket: Socket): void {
   socket.destroy();
 }
 
-/** Finds out the protocol of a cleartext connection from its first bytes, and puts them back for the server to read. */
+/**
+ * Finds out the protocol of a cleartext connection from its first bytes, and puts them back for the
+ * server to read.
+ */
 function sniff(node: NetworkNode, socket: Socket, servers: HttpServers): void {
   const { context, settings } = node;
   const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
@@ -217,7 +223,10 @@ function sniff(node: NetworkNode, socket: Socket, servers: HttpServers): void {
   }
 }
 
-/** A TLS server that does not listen: it gets connections, and passes them on by the protocol chosen in the handshake. */
+/**
+ * A TLS server that does not listen: it gets connections, and passes them on by the protocol chosen
+ * in the handshake.
+ */
 function openTlsServer(
   node: NetworkNode,
   tls: TlsMaterial,

@@ -1,5 +1,5 @@
-// Decides which peers are admitted, over gRPC and REST, passes on what they send, and closes the connections of callers that
-// are refused or send malformed data.
+// Decides which peers are admitted, over gRPC and REST, passes on what they send, and closes the
+// connections of callers that are refused or send malformed data.
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
 import type { KommanderError } from '../../base/errors.ts';
@@ -49,7 +49,8 @@ export class PeerGate {
   }
 
   /**
-   * Decides whether to accept a handshake. `decide` is called once, immediately or within a second; undefined means yes.
+   * Decides whether to accept a handshake. `decide` is called once, immediately or within a second;
+   * undefined means yes.
    *
    * @param caller with the secret that it authenticated with, if there is a shared secret
    */
@@ -131,8 +132,8 @@ export class PeerGate {
   }
 
   /**
-   * Closes the session of a refused caller once the answer on `stream` is read, or after a timeout: otherwise the caller
-   * could stay connected forever.
+   * Closes the session of a refused caller once the answer on `stream` is read, or after a timeout:
+   * otherwise the caller could stay connected forever.
    */
   closeAfter(stream: ServerHttp2Stream): void {
     const { session } = stream;

@@ -1,5 +1,6 @@
-// The calling side of a handshake, over gRPC or REST: what it proves when there is a shared secret, and which answers it
-// accepts. Without a secret the peer's identity is as good as its certificate, or not checked at all.
+// The calling side of a handshake, over gRPC or REST: what it proves when there is a shared secret,
+// and which answers it accepts. Without a secret the peer's identity is as good as its certificate,
+// or not checked at all.
 
 import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
@@ -61,7 +62,10 @@ export class HandshakeClient {
       throw this.#notShared('did not prove that it has the shared secret');
   }
 
-  /** The error of a refusal. A refusal without a proof may come from an attacker, and must not stop the node. */
+  /**
+   * The error of a refusal. A refusal without a proof may come from an attacker, and must not stop
+   * the node.
+   */
   errorOf(answer: ServerAnswer & { readonly case: 'refused' }, proof: Uint8Array): KommanderError {
     const { code, message } = answer.value;
     if (this.#secret !== undefined && !this.#isProven(answer, proof)) {

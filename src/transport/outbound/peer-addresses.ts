@@ -1,6 +1,6 @@
-// The IP addresses of a peer's host name. The name is resolved for every connection, and after a failure the next address
-// is tried first. When name servers are slow or unreachable, the last result is used: whoever listens at an outdated
-// address still has to authenticate as the peer.
+// The IP addresses of a peer's host name. The name is resolved for every connection, and after a
+// failure the next address is tried first. When name servers are slow or unreachable, the last
+// result is used: whoever listens at an outdated address still has to authenticate as the peer.
 
 import type { LookupAddress } from 'node:dns';
 import { lookup } from 'node:dns/promises';
@@ -14,22 +14,34 @@ export class PeerAddresses {
   readonly #resolve: Resolve;
   /** The last result with an address. */
   #known: readonly LookupAddress[] | undefined;
-  /** There is at most one lookup at a time: a lookup cannot be cancelled, and without an answer it takes longer than an attempt to connect. */
+  /**
+   * There is at most one lookup at a time: a lookup cannot be cancelled, and without an answer it
+   * takes longer than an attempt to connect.
+   */
   #underWay: Promise<readonly LookupAddress[]> | undefined;
   /** Failed attempts to connect. */
   #failureCount = 0;
 
-  /** @param resolve all addresses of a host, the preferred ones first (default: the system's resolver) */
+  /**
+   * @param resolve all addresses of a host, the preferred ones first (default: the system's
+   *   resolver)
+   */
   constructor(resolve: Resolve = (host) => lookup(host, { all: true })) {
     this.#resolve = resolve;
   }
 
-  /** For `connect` of `node:net` and `node:tls` with `autoSelectFamily`, which tries one address after the other. */
+  /**
+   * For `connect` of `node:net` and `node:tls` with `autoSelectFamily`, which tries one address
+   * after the other.
+   */
   readonly lookup: LookupFunction = (host, _options, callback) => {
     callbackify(async () => this.#inTurn(await this.#addressesOf(host)))(callback);
   };
 
-  /** The next attempt begins with the next address: an address may accept connections without being the peer. */
+  /**
+   * The next attempt begins with the next address: an address may accept connections without being
+   * the peer.
+   */
   noteFailure(): void {
     this.#failureCount += 1;
   }

@@ -1,4 +1,5 @@
-// The life of a lane: connections that replace others, that are lost during an attempt to connect, and what they leave.
+// The life of a lane: connections that replace others, that are lost during an attempt to connect,
+// and what they leave.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -205,7 +206,10 @@ test('a connection that is going away is used until a new one has replaced it, a
   assert.deepEqual(told, [true]);
 });
 
-/** An accepted connection to a server that does what `answer` says with its streams, and the session that it has there. */
+/**
+ * An accepted connection to a server that does what `answer` says with its streams, and the session
+ * that it has there.
+ */
 async function connectTo(
   t: TestContext,
   openConnection: OpenConnection,

@@ -1,5 +1,7 @@
-// One lane to one peer, over gRPC or REST. It connects, does the handshake, and reconnects with growing pauses until it is
-// closed. When the node's credentials change, a new connection replaces the present one without a gap. A connection sends the frames (grpc/grpc-connection.ts, rest/rest-connection.ts).
+// One lane to one peer, over gRPC or REST. It connects, does the handshake, and reconnects with
+// growing pauses until it is closed. When the node's credentials change, a new connection replaces
+// the present one without a gap. A connection sends the frames (grpc/grpc-connection.ts,
+// rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
 import { protocolVersionMin } from '../../base/release.ts';
@@ -24,8 +26,8 @@ export interface LaneTarget {
 }
 
 /**
- * Callbacks of a connection. None is called before `open` has returned, and none matters after the first `refused` or `lost`: a
- * connection can report its end several times.
+ * Callbacks of a connection. None is called before `open` has returned, and none matters after the
+ * first `refused` or `lost`: a connection can report its end several times.
  */
 export interface ConnectionEvents {
   /** The peer accepted the handshake, and the connection takes frames. */
@@ -97,7 +99,10 @@ export class PeerLane {
     return this.#present?.accepted?.protocolVersion;
   }
 
-  /** Connects without waiting for the next attempt. Does nothing if there is a connection or an attempt. */
+  /**
+   * Connects without waiting for the next attempt. Does nothing if there is a connection or an
+   * attempt.
+   */
   wake(): void {
     if (this.#isClosed || this.#present !== undefined) return;
     this.#retry?.cancel();
@@ -106,9 +111,9 @@ export class PeerLane {
   }
 
   /**
-   * Authenticates again, after a change of secrets or certificate. The present connection is used until the new one is
-   * accepted, and kept if the new one is refused. An attempt that is running already is finished first, since it uses the old
-   * credentials.
+   * Authenticates again, after a change of secrets or certificate. The present connection is used
+   * until the new one is accepted, and kept if the new one is refused. An attempt that is running
+   * already is finished first, since it uses the old credentials.
    */
   renew(): void {
     const attempt = this.isReady ? this.#successor : this.#present;
@@ -176,8 +181,8 @@ export class PeerLane {
   }
 
   /**
-   * Replaces a connection that is to be closed. A young connection is kept until it is lost: if the peer asks this of every
-   * connection, the node would reconnect without end.
+   * Replaces a connection that is to be closed. A young connection is kept until it is lost: if the
+   * peer asks this of every connection, the node would reconnect without end.
    */
   #replace(attempt: Attempt): void {
     const { context, settings } = this.#node;

@@ -1,5 +1,5 @@
-// Opens the HTTP/2 session of a connection: over TCP, or over TLS if the certificate belongs to the peer. All addresses of a host
-// name are tried (peer-addresses.ts).
+// Opens the HTTP/2 session of a connection: over TCP, or over TLS if the certificate belongs to the
+// peer. All addresses of a host name are tried (peer-addresses.ts).
 
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
@@ -30,13 +30,16 @@ export interface SessionEvents {
 
 /** Where a session goes. */
 export interface SessionTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'> {
-  /** Undefined if the peer is not known yet. The caller then checks the owner of the certificate later. */
+  /**
+   * Undefined if the peer is not known yet. The caller then checks the owner of the certificate
+   * later.
+   */
   readonly peer: NodeId | undefined;
 }
 
 /**
- * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four addresses, and the next one
- * begins with another.
+ * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four
+ * addresses, and the next one begins with another.
  */
 const silentPart = 1 / 4;
 

@@ -1,5 +1,6 @@
-// The first message of every connection between nodes, over gRPC or REST: the caller's cluster, node id, process and protocol
-// versions, and which node it wants. A mismatch is refused with a typed error that both sides report.
+// The first message of every connection between nodes, over gRPC or REST: the caller's cluster,
+// node id, process and protocol versions, and which node it wants. A mismatch is refused with a
+// typed error that both sides report.
 
 import { isNodeId } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -33,7 +34,10 @@ export interface AcceptedHandshake
   readonly protocolVersion: number;
 }
 
-/** The handshake of a node that calls `peerId`. With `protocolVersionMax` set it has a lower `versionMax`. */
+/**
+ * The handshake of a node that calls `peerId`. With `protocolVersionMax` set it has a lower
+ * `versionMax`.
+ */
 export function handshakeWith(
   peerId: NodeId,
   lane: Lane,
@@ -56,7 +60,9 @@ export function commonVersion(handshake: Handshake, ownVersionMax: number): numb
   return Math.min(handshake.versionMax, ownVersionMax);
 }
 
-/** What to do about WRONG_CLUSTER. The cluster id is derived from the options of the first members. */
+/**
+ * What to do about WRONG_CLUSTER. The cluster id is derived from the options of the first members.
+ */
 export const sameClusterAdvice =
   'check the endpoints; to form one cluster, first members need the same member list, endpoints included, and the same number of partitions';
 
@@ -105,7 +111,10 @@ export function handshakeProblem(
   return undefined;
 }
 
-/** Whether the code of a refusal only says "not yet": nothing is wrong, so neither side reports `peer-refused`. */
+/**
+ * Whether the code of a refusal only says "not yet": nothing is wrong, so neither side reports
+ * `peer-refused`.
+ */
 export function isPostponed(code: unknown): boolean {
   return code === 'TRANSPORT_FAILED';
 }

@@ -1,6 +1,7 @@
-// Entries and their payloads as readable JSON. A payload in the node's usual form (type, timestamp, data;
-// docs/internals/stored-formats.md#payloads) is shown in parts, any other one as a whole; both are restored byte for byte. Received
-// entries are laid out as the runs that log stores keep, one per term, without a further copy.
+// Entries and their payloads as readable JSON. A payload in the node's usual form (type, timestamp,
+// data; docs/internals/stored-formats.md#payloads) is shown in parts, any other one as a whole;
+// both are restored byte for byte. Received entries are laid out as the runs that log stores keep,
+// one per term, without a further copy.
 
 import { isUtf8 } from 'node:buffer';
 import { MalformedBytesError, tryReadUint53, utf8Bytes, writeUint53 } from '../../base/bytes.ts';
@@ -43,8 +44,8 @@ export const payloadCodec: JsonCodec<Uint8Array> = {
 };
 
 /**
- * Consecutive entries. The entries of one term share one buffer, laid out as a run whose header is written when the run is first
- * stored, as on the leader.
+ * Consecutive entries. The entries of one term share one buffer, laid out as a run whose header is
+ * written when the run is first stored, as on the leader.
  */
 export const entriesCodec: JsonCodec<readonly Entry[]> = {
   write: (entries) => entries.map(entryJson),
@@ -95,7 +96,10 @@ function entryJson(entry: Entry): JsonObject {
   };
 }
 
-/** `type`, `timestamp` unless it is 0, and `data`; or `payload` if these would not restore the same bytes. */
+/**
+ * `type`, `timestamp` unless it is 0, and `data`; or `payload` if these would not restore the same
+ * bytes.
+ */
 function payloadJson(payload: Uint8Array): JsonObject {
   const typeEnd = 1 + (payload[0] ?? 0);
   const dataStart = typeEnd + timestampBytes;
@@ -115,8 +119,9 @@ function wholeJson(payload: Uint8Array): JsonObject {
 }
 
 /**
- * Reads `payload`, or `type`, `timestamp` and `data`. One of the two forms is required, so that a misspelt name does not cause an
- * empty entry, and so that every entry takes at least the eight bytes of text that `checkListed` asks for in frames.
+ * Reads `payload`, or `type`, `timestamp` and `data`. One of the two forms is required, so that a
+ * misspelt name does not cause an empty entry, and so that every entry takes at least the eight
+ * bytes of text that `checkListed` asks for in frames.
  */
 function payloadFrom(json: JsonObject, kind: EntryKind): RunPayload {
   const { payload } = json;

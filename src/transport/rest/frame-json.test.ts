@@ -1,5 +1,5 @@
-// Items of frames as JSON: they arrive as they were sent, the documentation has the golden texts, logs store
-// the same bytes as over gRPC, and invalid data does no harm.
+// Items of frames as JSON: they arrive as they were sent, the documentation has the golden texts,
+// logs store the same bytes as over gRPC, and invalid data does no harm.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

@@ -1,9 +1,12 @@
-// The items of a frame as JSON, with one route for each kind (docs/reference/rest-transport.md, whose examples are tests).
-// This is not the JSON mapping of Protocol Buffers, because the releases require numbers where that mapping has strings, and fields that it leaves out. One table of fields serves both directions, and does not compile when a kind of item is missing. As
-// in `FrameDecoder`, broken items are skipped and counted, and memory stays in proportion to the bytes received.
+// The items of a frame as JSON, with one route for each kind (docs/reference/rest-transport.md,
+// whose examples are tests). This is not the JSON mapping of Protocol Buffers, because the releases
+// require numbers where that mapping has strings, and fields that it leaves out. One table of
+// fields serves both directions, and does not compile when a kind of item is missing. As in
+// `FrameDecoder`, broken items are skipped and counted, and memory stays in proportion to the bytes
+// received.
 //
-// An append of 100 entries of 1 KiB takes 146 kB, and 1.1 ms each to write and to read (gRPC: 104 kB, 0.1 ms for both); a
-// heartbeat takes 1 µs each.
+// An append of 100 entries of 1 KiB takes 146 kB, and 1.1 ms each to write and to read (gRPC: 104
+// kB, 0.1 ms for both); a heartbeat takes 1 µs each.
 
 import { assert } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -68,7 +71,10 @@ const int32Max = 2_147_483_647;
 const itemOverheadBytes = 128;
 /** Kind and length of an entry in a frame. */
 const entryOverheadBytes = 6;
-/** Limit of node ids, nonces, hashes and endpoints. The longest is a host name of 253 characters with its port. */
+/**
+ * Limit of node ids, nonces, hashes and endpoints. The longest is a host name of 253 characters
+ * with its port.
+ */
 const shortCharsMax = 512;
 const sentenceCharsMax = 65_536;
 /** The limit of `FrameDecoder`: each broken item costs an exception. */
@@ -232,7 +238,10 @@ export function routeOf(item: FrameItem): string {
   return itemRoutes[item.kind === 'raft' ? item.message.type : item.kind];
 }
 
-/** The largest size of an item in a frame. The limit of what can be sent is the same for both transports. */
+/**
+ * The largest size of an item in a frame. The limit of what can be sent is the same for both
+ * transports.
+ */
 export function itemBytes(item: FrameItem): number {
   return itemOverheadBytes + dataBytes(item);
 }

@@ -1,6 +1,7 @@
-// Converts values to JSON and back. Small codecs, each for both directions, are combined to tables of messages. Invalid
-// values throw `MalformedBytesError`. Unknown fields are ignored, since later versions may add some. Fields are read by
-// name, so that other properties of a received object are never copied.
+// Converts values to JSON and back. Small codecs, each for both directions, are combined to tables
+// of messages. Invalid values throw `MalformedBytesError`. Unknown fields are ignored, since later
+// versions may add some. Fields are read by name, so that other properties of a received object are
+// never copied.
 
 import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
 import { shownJson } from '../../base/shown-json.ts';
@@ -45,7 +46,10 @@ export const flag: JsonCodec<boolean> = {
   },
 };
 
-/** A string of up to `charsMax` UTF-16 units. Longer ones are cut when written, and refused when read. */
+/**
+ * A string of up to `charsMax` UTF-16 units. Longer ones are cut when written, and refused when
+ * read.
+ */
 export function text(charsMax: number): JsonCodec<string> {
   return {
     write: (value) => value.slice(0, charsMax).toWellFormed(),
@@ -96,7 +100,8 @@ export interface EncodedBytes {
 
 /** @throws MalformedBytesError */
 export function encodedBytes(json: unknown, name: string): EncodedBytes {
-  // Node.js ignores characters that are not base64, and takes the lower byte of those beyond Latin-1.
+  // Node.js ignores characters that are not base64, and takes the lower byte of those beyond
+  // Latin-1.
   if (typeof json !== 'string' || json.length % 4 !== 0 || /[^A-Za-z0-9+/=]/.test(json))
     throw invalidValue(json, name, 'base64');
   const paddingLength = json.endsWith('==') ? 2 : Number(json.endsWith('='));

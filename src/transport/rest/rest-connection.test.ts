@@ -1,4 +1,5 @@
-// Requests of a node over REST, also to a server that accepts few at a time, answers out of order, and goes away.
+// Requests of a node over REST, also to a server that accepts few at a time, answers out of order,
+// and goes away.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,6 @@
-// The calling side of the REST transport: an HTTP/2 session with a handshake, and then requests with items, several of them
-// sent before the first is answered. It sends the same as gRPC in a readable form, and is slower.
+// The calling side of the REST transport: an HTTP/2 session with a handshake, and then requests
+// with items, several of them sent before the first is answered. It sends the same as gRPC in a
+// readable form, and is slower.
 
 import type { ClientHttp2Session, OutgoingHttpHeaders } from 'node:http2';
 import { must } from '../../base/assert.ts';
@@ -226,7 +227,10 @@ class RequestQueue {
   }
 }
 
-/** Groups consecutive items with the same route, up to the size of a frame: the peer accepts no larger body. */
+/**
+ * Groups consecutive items with the same route, up to the size of a frame: the peer accepts no
+ * larger body.
+ */
 function runsOfOneKind(items: readonly FrameItem[], frameBytesMax: number): FrameItem[][] {
   const runs: FrameItem[][] = [];
   let route = '';

@@ -1,5 +1,5 @@
-// The called side of the REST transport: after the handshake a connection is the lane of a peer, and every request brings
-// items of one kind. rest-lane.ts puts the requests in order.
+// The called side of the REST transport: after the handshake a connection is the lane of a peer,
+// and every request brings items of one kind. rest-lane.ts puts the requests in order.
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
@@ -46,7 +46,10 @@ export class RestHandler {
   /** Callers that have not proved yet that they have the secret. */
   readonly #challenges: WeakMap<Http2Session, Challenge> = new WeakMap();
   readonly #lanes: WeakMap<Http2Session, RestLane> = new WeakMap();
-  /** Requests of a handshake that are being received: one per connection, since the callers are not authenticated. */
+  /**
+   * Requests of a handshake that are being received: one per connection, since the callers are not
+   * authenticated.
+   */
   readonly #arriving: WeakMap<Http2Session, ServerHttp2Stream> = new WeakMap();
 
   constructor(gate: PeerGate) {
@@ -66,7 +69,10 @@ export class RestHandler {
     else lane.take(stream, headers);
   }
 
-  /** Receives a handshake or a proof: one at a time, with a timeout for receiving it and for delivering the answer. */
+  /**
+   * Receives a handshake or a proof: one at a time, with a timeout for receiving it and for
+   * delivering the answer.
+   */
   #read(exchange: Exchange): void {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;

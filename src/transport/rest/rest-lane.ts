@@ -1,5 +1,5 @@
-// The requests with items of one peer on one connection. HTTP/2 does not keep requests in order, so they are numbered. A
-// peer that skips a number, exceeds a limit or signs wrongly is disconnected.
+// The requests with items of one peer on one connection. HTTP/2 does not keep requests in order, so
+// they are numbered. A peer that skips a number, exceeds a limit or signs wrongly is disconnected.
 
 import {
   type Http2Session,

@@ -8,7 +8,8 @@ import { malformed } from '../protocol/errors.ts';
 /**
  * Receives a whole body and calls `take` with it, unless the caller disconnects first.
  *
- * @param mayHold called for every chunk, with its size and the size so far; after false the rest is ignored
+ * @param mayHold called for every chunk, with its size and the size so far; after false the rest is
+ *   ignored
  */
 export function readWhole(
   stream: Http2Stream,
@@ -29,7 +30,10 @@ export function readWhole(
   });
 }
 
-/** The `mayHold` of `readWhole` for a body of at most `bytesMax` bytes. @param what the body, for the error */
+/**
+ * The `mayHold` of `readWhole` for a body of at most `bytesMax` bytes.
+ * @param what the body, for the error
+ */
 export function atMost(
   bytesMax: number,
   what: string,

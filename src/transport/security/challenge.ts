@@ -1,5 +1,6 @@
-// The called side of a handshake with a shared secret. The caller proves first that it has the secret: a node must not give an
-// unauthenticated caller anything to test guesses on. After that, every answer of the node carries a proof too.
+// The called side of a handshake with a shared secret. The caller proves first that it has the
+// secret: a node must not give an unauthenticated caller anything to test guesses on. After that,
+// every answer of the node carries a proof too.
 
 import { randomBytes } from 'node:crypto';
 import type { Http2Session } from 'node:http2';
@@ -39,7 +40,9 @@ export class Challenge {
     return this.#transcript.handshake;
   }
 
-  /** @throws NOT_AUTHENTICATED the proof was made with none of the secrets, or for another handshake */
+  /**
+   * @throws NOT_AUTHENTICATED the proof was made with none of the secrets, or for another handshake
+   */
   check(secrets: SecretRing, proof: Uint8Array): ProvenHandshake {
     const secret = findSecret(secrets, this.#transcript, proof);
     if (secret !== undefined) return { secret, transcript: this.#transcript };

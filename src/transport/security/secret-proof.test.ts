@@ -1,4 +1,5 @@
-// Compares proofs with an HMAC computed here, and checks that they are valid for one side, purpose and stream only.
+// Compares proofs with an HMAC computed here, and checks that they are valid for one side, purpose
+// and stream only.
 
 import assert from 'node:assert/strict';
 import { createHmac, createSecretKey } from 'node:crypto';
@@ -87,7 +88,9 @@ test('proofs are an HMAC-SHA256 over their purpose and the whole transcript, and
   assert.deepEqual(found, golden);
 });
 
-/** The transcript with each of its fields changed, and with bytes moved from one field to the next. */
+/**
+ * The transcript with each of its fields changed, and with bytes moved from one field to the next.
+ */
 function changedTranscripts(): Transcript[] {
   const { handshake, clientNonce, serverNonce } = transcript;
   const nonce = new Uint8Array(16).fill(1);

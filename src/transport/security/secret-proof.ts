@@ -1,6 +1,7 @@
-// Proofs with a shared secret, as pure functions: those of caller and server in a handshake, and the key that signs the
-// frames. Each is an HMAC-SHA256 over a list of fields with their lengths. The first field names the purpose, so no proof
-// can be used for another one, and no field can be taken for part of the next.
+// Proofs with a shared secret, as pure functions: those of caller and server in a handshake, and
+// the key that signs the frames. Each is an HMAC-SHA256 over a list of fields with their lengths.
+// The first field names the purpose, so no proof can be used for another one, and no field can be
+// taken for part of the next.
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { ByteWriter, utf8Bytes } from '../../base/bytes.ts';
@@ -20,7 +21,10 @@ export interface Transcript {
   readonly clientNonce: Uint8Array;
   /** The server's 16 random bytes. */
   readonly serverNonce: Uint8Array;
-  /** Exported from the TLS connection, and different for each side if somebody intercepts it. Undefined without TLS. */
+  /**
+   * Exported from the TLS connection, and different for each side if somebody intercepts it.
+   * Undefined without TLS.
+   */
   readonly channelBinding: Uint8Array | undefined;
 }
 
@@ -66,7 +70,9 @@ export function findSecret(
   return ring.current().find((secret) => isSameProof(clientProof(secret, transcript), proof));
 }
 
-/** Proves that `answer` comes from a server with the secret. Use the secret that the caller used. */
+/**
+ * Proves that `answer` comes from a server with the secret. Use the secret that the caller used.
+ */
 export function serverProof(
   secret: Secret,
   transcript: Transcript,

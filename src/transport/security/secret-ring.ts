@@ -1,6 +1,6 @@
-// The shared secrets of a node: one signs, all are accepted. A file with secrets is read again when it changes, so that
-// secrets can be replaced without a restart. secret-proof.ts uses them. Secrets are kept as key objects of node:crypto,
-// which do not show their bytes when they are printed.
+// The shared secrets of a node: one signs, all are accepted. A file with secrets is read again when
+// it changes, so that secrets can be replaced without a restart. secret-proof.ts uses them. Secrets
+// are kept as key objects of node:crypto, which do not show their bytes when they are printed.
 
 import { createSecretKey, type KeyObject } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
@@ -37,12 +37,16 @@ export interface SecretSource {
 }
 
 export interface SecretRing {
-  /** 1 to 4 secrets. The first one signs, all are accepted. A secret that is kept stays the same object. */
+  /**
+   * 1 to 4 secrets. The first one signs, all are accepted. A secret that is kept stays the same
+   * object.
+   */
   current(): readonly Secret[];
   /** Calls `listener` after every change of `current()`. @returns removes the listener */
   onChange(listener: () => void): () => void;
   /**
-   * Reads `file`, and returns the function that puts it in the place of the present one. Absent: the secrets are fixed.
+   * Reads `file`, and returns the function that puts it in the place of the present one. Absent:
+   * the secrets are fixed.
    *
    * @throws INVALID_OPTION
    */
@@ -57,9 +61,9 @@ export interface SecretContext {
 }
 
 /**
- * Opens a node's secrets. A file is checked every second by reading it, so it may be rewritten, replaced, or a symbolic
- * link whose target changes. It is used once two reads agree. While it is missing or invalid, the present secrets stay in
- * use.
+ * Opens a node's secrets. A file is checked every second by reading it, so it may be rewritten,
+ * replaced, or a symbolic link whose target changes. It is used once two reads agree. While it is
+ * missing or invalid, the present secrets stay in use.
  *
  * @throws INVALID_OPTION there is no valid secret at the start; `details.option` names the option
  */
@@ -222,7 +226,8 @@ function secretOf(key: KeyObject): Secret {
 async function findKeys(file: string): Promise<Found> {
   let handle: FileHandle | undefined;
   try {
-    // Without O_NONBLOCK, opening a pipe without a writer would block one of the few threads for files.
+    // Without O_NONBLOCK, opening a pipe without a writer would block one of the few threads for
+    // files.
     handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK);
     const { mode } = await handle.stat();
     if ((mode & constants.S_IFMT) !== constants.S_IFREG) return problem('it is no file', mode);

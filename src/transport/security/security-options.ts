@@ -1,5 +1,5 @@
-// The options for authentication and encryption between nodes, and their checks. Files are not read here: the modules that
-// open them check their content.
+// The options for authentication and encryption between nodes, and their checks. Files are not read
+// here: the modules that open them check their content.
 
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
@@ -15,11 +15,13 @@ import type { TlsFiles } from '../../net/index.ts';
 import { problemOfSecrets } from './secret-ring.ts';
 
 /**
- * - `insecure`: no authentication and no encryption. Since that is explicit, the node may listen on any address.
- * - `tls`: connections are encrypted, and the called node authenticates, but callers do not. The node may listen on addresses other
- *   than loopback only with `insecure: true`.
+ * - `insecure`: no authentication and no encryption. Since that is explicit, the node may listen on
+ *   any address.
+ * - `tls`: connections are encrypted, and the called node authenticates, but callers do not. The
+ *   node may listen on addresses other than loopback only with `insecure: true`.
  * - `mtls`: both sides authenticate with certificates.
- * - `shared-secret`: both sides prove that they have a secret, and sign what they send. Connections are encrypted only with `tls`.
+ * - `shared-secret`: both sides prove that they have a secret, and sign what they send. Connections
+ *   are encrypted only with `tls`.
  */
 export type SecurityOptions =
   | { readonly mode: 'insecure' }
@@ -28,8 +30,8 @@ export type SecurityOptions =
   | {
       readonly mode: 'shared-secret';
       /**
-       * One secret per line, 1 … 4, each of at least 32 characters; empty lines and lines that begin with # are ignored.
-       * The first one signs, all are accepted. Either this or `secrets`.
+       * One secret per line, 1 … 4, each of at least 32 characters; empty lines and lines that
+       * begin with # are ignored. The first one signs, all are accepted. Either this or `secrets`.
        */
       readonly secretFile?: string;
       /** Like the lines of `secretFile`. */
@@ -67,7 +69,8 @@ export const securityOptionTables: Readonly<
 /**
  * Returns a copy of `options` if they are valid.
  *
- * @throws INVALID_OPTION `details.option` names the option: `security.pins`, `security.tls.caFile`, …
+ * @throws INVALID_OPTION `details.option` names the option: `security.pins`, `security.tls.caFile`,
+ *   …
  */
 export function checkedSecurity(options: SecurityOptions): SecurityOptions {
   if (!isRecord(options))

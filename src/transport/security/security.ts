@@ -1,5 +1,5 @@
-// Authentication and encryption of a node: which of certificates, shared secret or nothing it uses, and at which addresses
-// it may listen with them.
+// Authentication and encryption of a node: which of certificates, shared secret or nothing it uses,
+// and at which addresses it may listen with them.
 
 import type { Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
@@ -64,7 +64,8 @@ export async function openSecurity(
 }
 
 /**
- * Reads the files of `options`, which have the mode of `security`, and returns the function that puts them to use.
+ * Reads the files of `options`, which have the mode of `security`, and returns the function that
+ * puts them to use.
  *
  * @throws INVALID_OPTION
  */
@@ -88,8 +89,8 @@ function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | undefined 
 }
 
 /**
- * Checks that the node may listen at `listen`. Where other machines can connect, callers must authenticate, or the options must
- * explicitly allow that they do not.
+ * Checks that the node may listen at `listen`. Where other machines can connect, callers must
+ * authenticate, or the options must explicitly allow that they do not.
  *
  * @throws INVALID_OPTION
  */

@@ -1,6 +1,6 @@
-// Signatures of client calls with a shared secret: three headers that cover method, path, called node and body. A signature
-// is valid for one call within a minute. The node remembers the nonces of valid calls, and refuses further calls when it
-// has no room for more.
+// Signatures of client calls with a shared secret: three headers that cover method, path, called
+// node and body. A signature is valid for one call within a minute. The node remembers the nonces
+// of valid calls, and refuses further calls when it has no room for more.
 
 import { hash } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';
@@ -9,11 +9,16 @@ import type { NodeId } from '../../ports/transport.ts';
 import { hexOf, isSameProof, proofOf } from './secret-proof.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
 
-/** How far the caller's clock may be from the node's in milliseconds, including the time on the network. */
+/**
+ * How far the caller's clock may be from the node's in milliseconds, including the time on the
+ * network.
+ */
 export const requestWindowMs = 60_000;
 /** Nonces remembered by a node: enough for 4,300 calls per second, in at most 20 MB. */
 const noncesMaxDefault = 262_144;
-/** Beyond this number, the two spans of forgotten calls that are nearest to each other become one. */
+/**
+ * Beyond this number, the two spans of forgotten calls that are nearest to each other become one.
+ */
 const forgottenSpansMax = 4;
 
 export interface RequestFacts {
@@ -71,7 +76,9 @@ export class RequestChecker {
   /** Calls that were signed earlier may have been answered by a previous process. */
   readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
   /**
-   * The spans of time, ascending, in which the forgotten calls were signed. They matter if the clock is set back. One span would not do: after the clock was ahead, that span would cover the present.
+   * The spans of time, ascending, in which the forgotten calls were signed. They matter if the
+   * clock is set back. One span would not do: after the clock was ahead, that span would cover the
+   * present.
    */
   readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
 
@@ -91,7 +98,8 @@ export class RequestChecker {
   /**
    * Returns why a call is refused; undefined if it is valid, which each call is only once.
    *
-   * @returns NOT_AUTHENTICATED unsigned, signed with another secret, outside of the time window, or repeated; see `details.reason`
+   * @returns NOT_AUTHENTICATED unsigned, signed with another secret, outside of the time window, or
+   *   repeated; see `details.reason`
    * @returns QUEUE_FULL there is no room to remember it: sign it again after a pause
    * @returns SERVER_STARTING it was signed before this node began to remember calls: sign it again
    */
@@ -149,7 +157,8 @@ export class RequestChecker {
 
   #mayBeForgotten(timeMs: number): boolean {
     const { wallMs, monotonicMs } = this.#started;
-    // The time of the start according to the present clock, in case the clock was wrong at the start.
+    // The time of the start according to the present clock, in case the clock was wrong at the
+    // start.
     const correctedMs = this.#clock.wallMs() - (this.#clock.monotonicMs() - monotonicMs);
     const startMs = wallMs - correctedMs > requestWindowMs ? correctedMs : wallMs;
     return (

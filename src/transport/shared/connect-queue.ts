@@ -1,7 +1,7 @@
-// Spreads the attempts to connect. A node that starts connects to all peers at once, but a process accepts one connection
-// per turn of its event loop, so most of many simultaneous attempts would time out and start again. Therefore one attempt
-// starts per turn, in random order: otherwise all nodes would connect to the first member first. On an idle node a turn
-// takes no time.
+// Spreads the attempts to connect. A node that starts connects to all peers at once, but a process
+// accepts one connection per turn of its event loop, so most of many simultaneous attempts would
+// time out and start again. Therefore one attempt starts per turn, in random order: otherwise all
+// nodes would connect to the first member first. On an idle node a turn takes no time.
 
 import type { Random } from '../../base/random.ts';
 import type { Clock } from '../../ports/clock.ts';

@@ -14,13 +14,18 @@ import type { NetworkSettings } from './transport-options.ts';
 export interface TransportStats {
   readonly framesSent: number;
   readonly bytesSent: number;
-  /** Frames dropped because a send queue was full or its connection was lost, and items too large for a frame. */
+  /**
+   * Frames dropped because a send queue was full or its connection was lost, and items too large
+   * for a frame.
+   */
   readonly framesDropped: number;
   readonly framesReceived: number;
   readonly bytesReceived: number;
   /** Received items that were damaged or of an unknown kind. */
   readonly itemsSkipped: number;
-  /** Refused handshakes, inbound and outbound, and inbound connections whose TLS handshake failed. */
+  /**
+   * Refused handshakes, inbound and outbound, and inbound connections whose TLS handshake failed.
+   */
   readonly peersRefused: number;
   /** Inbound connections closed because of malformed data. */
   readonly peersMalformed: number;
@@ -62,8 +67,8 @@ export interface NetworkNode {
 }
 
 /**
- * The first settings of every HTTP/2 session. Flow-control windows stay at the standard's 64 KiB until the handshake, which
- * needs no more; then see `widen`.
+ * The first settings of every HTTP/2 session. Flow-control windows stay at the standard's 64 KiB
+ * until the handshake, which needs no more; then see `widen`.
  */
 export const firstHttp2Settings: Settings & { readonly maxConcurrentStreams: number } = {
   enablePush: false,
@@ -73,8 +78,8 @@ export const firstHttp2Settings: Settings & { readonly maxConcurrentStreams: num
 };
 
 /**
- * Lets a session buffer this many bytes to send. Beyond its limit Node.js refuses new streams and the headers of open ones,
- * without telling the other side why.
+ * Lets a session buffer this many bytes to send. Beyond its limit Node.js refuses new streams and
+ * the headers of open ones, without telling the other side why.
  */
 export function sessionMemory(waitingBytesMax: number): { readonly maxSessionMemory: number } {
   // In megabytes. The default of 10 is enough for everything but data.
@@ -88,7 +93,9 @@ export function widen(session: Http2Session, { windowBytes }: NetworkSettings): 
   session.setLocalWindowSize(windowBytes);
 }
 
-/** Size limit of a REST body. Small entries take eight times as many bytes in JSON as in a frame. */
+/**
+ * Size limit of a REST body. Small entries take eight times as many bytes in JSON as in a frame.
+ */
 export function bodyBytesMax(frameBytesMax: number): number {
   return 8 * frameBytesMax;
 }

@@ -1,6 +1,7 @@
-// Logs refused connections at a limited rate: a misconfigured peer retries every second, and an unauthenticated caller as often
-// as it likes. The first refusal of a kind is logged at once, further ones once a minute with their count. The same holds for
-// every other event that callers can cause at will.
+// Logs refused connections at a limited rate: a misconfigured peer retries every second, and an
+// unauthenticated caller as often as it likes. The first refusal of a kind is logged at once,
+// further ones once a minute with their count. The same holds for every other event that callers
+// can cause at will.
 
 import type { KommanderError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -27,14 +28,18 @@ export class RefusalLog {
   /** Reports `peer-refused`, or counts it for the next report. */
   report(refused: RefusedPeer, error: KommanderError): void {
     const { direction, peer, endpoint = '' } = refused;
-    // Inbound connections come from a different port every time, and the caller's node id is not proven.
+    // Inbound connections come from a different port every time, and the caller's node id is not
+    // proven.
     const who = direction === 'inbound' ? endpoint.replace(/:\d+$/, '') : `${peer} ${endpoint}`;
     this.reportOnce(`${direction} ${error.code} ${who}`, (unreportedCount) =>
       reportRefusal(this.#observer, refused, error, unreportedCount),
     );
   }
 
-  /** Calls `tell` with the number of events of this kind since the last call, or counts this event for the next call. */
+  /**
+   * Calls `tell` with the number of events of this kind since the last call, or counts this event
+   * for the next call.
+   */
   reportOnce(kind: string, tell: (unreportedCount: number) => void): void {
     const nowMs = this.#clock.monotonicMs();
     const last = this.#reported.get(kind);

@@ -1,4 +1,5 @@
-// When a peer counts as gone, and destroyed sessions that do not close: over TLS they can wait forever for such a peer.
+// When a peer counts as gone, and destroyed sessions that do not close: over TLS they can wait
+// forever for such a peer.
 
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';

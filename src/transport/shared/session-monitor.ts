@@ -1,7 +1,8 @@
-// Keep-alive for HTTP/2 sessions, with one timer for all: it sends PINGs, and closes sessions whose PINGs are not answered and
-// inbound sessions without a stream. It counts its own turns, not time, so that a process that was suspended reads what arrived
-// before it closes a session. A destroyed session first sends GOAWAY, and over TLS it can wait forever for a peer that is gone:
-// then the TCP connection is closed.
+// Keep-alive for HTTP/2 sessions, with one timer for all: it sends PINGs, and closes sessions whose
+// PINGs are not answered and inbound sessions without a stream. It counts its own turns, not time,
+// so that a process that was suspended reads what arrived before it closes a session. A destroyed
+// session first sends GOAWAY, and over TLS it can wait forever for a peer that is gone: then the
+// TCP connection is closed.
 
 import type { Http2Session, Http2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
@@ -11,7 +12,10 @@ import type { Clock, Timer } from '../../ports/clock.ts';
 const unansweredMax = 3;
 /** The error message of such a session. */
 export const unansweredMessage: string = `${unansweredMax} PINGs are unanswered`;
-/** Turns without a stream after which an inbound session is closed. Most clients and proxies keep idle ones for a minute. */
+/**
+ * Turns without a stream after which an inbound session is closed. Most clients and proxies keep
+ * idle ones for a minute.
+ */
 export const idleTurnsMax = 60;
 /** Milliseconds that sessions have to close when the transport closes. */
 const farewellMsMax = 1_000;
@@ -96,7 +100,8 @@ export class SessionMonitor {
       watched.isLeaving = true;
       return;
     }
-    // After a pause, timers run before input is read: the answers may be there, and get one more turn.
+    // After a pause, timers run before input is read: the answers may be there, and get one more
+    // turn.
     if (watched.unansweredCount >= unansweredMax + Number(isLate)) {
       session.destroy(new Error(unansweredMessage));
       return;

@@ -29,7 +29,10 @@ function errorOf(outcome: unknown): KommanderError {
   return outcome.toError(false) as KommanderError;
 }
 
-/** The first answer, and the one from the bytes that the ledger keeps and that nodes and threads send. */
+/**
+ * The first answer, and the one from the bytes that the ledger keeps and that nodes and threads
+ * send.
+ */
 function run(apply: () => unknown, decode = (): unknown => 0) {
   const bugs: ApplyBug[] = [];
   const outcome = outcomeOf(

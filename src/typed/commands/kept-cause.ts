@@ -70,7 +70,8 @@ function keptValue(value: unknown, walk: Walk): Kept | undefined {
   try {
     return keptObject(value, walk);
   } catch {
-    // The application has replaced a method or a getter by one that throws, so this is not plain data.
+    // The application has replaced a method or a getter by one that throws, so this is not plain
+    // data.
     return undefined;
   } finally {
     walk.path.pop();

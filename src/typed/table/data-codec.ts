@@ -1,7 +1,7 @@
 // The default encoding of states and results. A value either comes back as it was, with its order,
 // shared references and cycles, or is refused. Every object is one row of a table, so there is no
-// recursion, and equal values give equal bytes. docs/internals/stored-formats.md#typed-machines describes the
-// format, and why no library's format is used.
+// recursion, and equal values give equal bytes. docs/internals/stored-formats.md#typed-machines
+// describes the format, and why no library's format is used.
 
 import type { Codec } from '../../ports/state-machine.ts';
 import { finished, finishedInTurns } from '../data/steps.ts';

@@ -119,7 +119,10 @@ export class RowNumbers {
     return { kind: 'Object', cells, rest: undefined };
   }
 
-  /** An object is entered at most twice: when its fingerprint is new, and when it is first remembered. */
+  /**
+   * An object is entered at most twice: when its fingerprint is new, and when it is first
+   * remembered.
+   */
   #count(census: Census, object: object): void {
     const fingerprint = this.#fingerprints.of(object);
     const isNew = census.counts.add(fingerprint) === 0;

@@ -1,4 +1,5 @@
-// Tables of any size and shape are written and read in bounded steps, with the bytes that earlier releases have.
+// Tables of any size and shape are written and read in bounded steps, with the bytes that earlier
+// releases have.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';

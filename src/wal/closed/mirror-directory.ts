@@ -1,4 +1,5 @@
-// A temporary directory in which a tool copies the store that it reads. The copy may be as large as the store, so the directory is removed when the tool ends, even if a signal ends it.
+// A temporary directory in which a tool copies the store that it reads. The copy may be as large as
+// the store, so the directory is removed when the tool ends, even if a signal ends it.
 
 import { existsSync, rmSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';

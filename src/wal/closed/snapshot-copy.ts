@@ -1,5 +1,5 @@
-// Reads the snapshots of a closed store, to check them or to copy them to another store. Every byte is checked, and
-// nothing is written to the source.
+// Reads the snapshots of a closed store, to check them or to copy them to another store. Every byte
+// is checked, and nothing is written to the source.
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +14,8 @@ const directoryName = 'snapshots';
 const pieceBytesMax = 262_144;
 
 /**
- * Copies the finished snapshots of the store in `sourcePath` to `target`. They are durable when this resolves.
+ * Copies the finished snapshots of the store in `sourcePath` to `target`. They are durable when
+ * this resolves.
  *
  * @throws SNAPSHOT_CORRUPT one is damaged
  * @throws WAL_FAILED, DISK_FULL
@@ -38,7 +39,8 @@ export async function copySnapshots(sourcePath: string, target: SnapshotStore): 
 }
 
 /**
- * Describes what is wrong with a finished snapshot of the closed store in `sourcePath`. Undefined: all of it is intact.
+ * Describes what is wrong with a finished snapshot of the closed store in `sourcePath`. Undefined:
+ * all of it is intact.
  *
  * @throws WAL_FAILED it cannot be read
  */

@@ -1,6 +1,7 @@
-// Fills a new store with the content of another one, as given by its reader. It works partition by partition, so that
-// memory does not grow with the log. If old entries were removed, the new log begins at the compaction mark, gets its
-// entries, and then its base. The metadata of the node is written last.
+// Fills a new store with the content of another one, as given by its reader. It works partition by
+// partition, so that memory does not grow with the log. If old entries were removed, the new log
+// begins at the compaction mark, gets its entries, and then its base. The metadata of the node is
+// written last.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { LogBase, PartitionId, PartitionWrite, Wal } from '../../ports/wal.ts';

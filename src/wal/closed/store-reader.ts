@@ -1,5 +1,7 @@
-// How the tools (`kommander wal …`) read a closed store: without writing to its directory, and continuing after each
-// damaged place. Every durable engine has a reader beside its `open`, which refuses a damaged store as a whole. From a store with one wrong byte, `open` returns nothing, while the reader returns nearly everything.
+// How the tools (`kommander wal …`) read a closed store: without writing to its directory, and
+// continuing after each damaged place. Every durable engine has a reader beside its `open`, which
+// refuses a damaged store as a whole. From a store with one wrong byte, `open` returns nothing,
+// while the reader returns nearly everything.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -13,10 +15,11 @@ export type { StoreDamage, StoreItem };
 
 export interface StoreReader {
   /**
-   * Everything in the store, checked. The records of a partition come before its runs, which ascend. A damaged place
-   * comes at its place in this order.
+   * Everything in the store, checked. The records of a partition come before its runs, which
+   * ascend. A damaged place comes at its place in this order.
    *
-   * @param only limits records and runs to this partition; metadata and damaged places of the store are still included
+   * @param only limits records and runs to this partition; metadata and damaged places of the store
+   *   are still included
    * @throws WAL_FAILED the store cannot be read at all
    */
   items(only?: PartitionId): AsyncIterable<StoreItem>;
@@ -58,8 +61,8 @@ export function recordItem<Item>(
 }
 
 /**
- * The damage of a run with a wrong checksum. If its header and the lengths of its records are consistent, the damage is
- * inside a payload, and the number of entries can be trusted.
+ * The damage of a run with a wrong checksum. If its header and the lengths of its records are
+ * consistent, the damage is inside a payload, and the number of entries can be trusted.
  */
 export function damagedRun(run: {
   readonly partitionId: PartitionId;

@@ -1,6 +1,7 @@
-// Summarises the content of a closed store and lists its damaged places, from the items of its reader
-// (`store-reader.ts`). The rules are those of `open`, but every checksum is checked, and the survey continues after a
-// damaged place. Gaps between the runs tell how far a damaged place reaches. Memory does not grow with the log.
+// Summarises the content of a closed store and lists its damaged places, from the items of its
+// reader (`store-reader.ts`). The rules are those of `open`, but every checksum is checked, and the
+// survey continues after a damaged place. Gaps between the runs tell how far a damaged place
+// reaches. Memory does not grow with the log.
 
 import { createHash, type Hash } from 'node:crypto';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
@@ -35,7 +36,9 @@ export interface StoreSurvey {
   readonly metadata: ReadonlyMap<string, Uint8Array>;
   /** Ascending by id. */
   readonly partitions: readonly SurveyedPartition[];
-  /** Damage of the whole store comes first, the rest by partition and index. At most `damagesMax`. */
+  /**
+   * Damage of the whole store comes first, the rest by partition and index. At most `damagesMax`.
+   */
   readonly damages: readonly StoreDamage[];
   readonly damageCount: number;
 }
@@ -65,7 +68,8 @@ interface OngoingSurvey {
 /**
  * Reads all `items`.
  *
- * @param options `digest`: also hash the entries, to compare two stores; `progress` is called after every run
+ * @param options `digest`: also hash the entries, to compare two stores; `progress` is called after
+ *   every run
  */
 export async function surveyStore(
   items: AsyncIterable<StoreItem>,
@@ -186,7 +190,10 @@ function takeRun(
   for (const entry of run.entries) if (entry.index >= firstIndex) hashEntry(partition.hash, entry);
 }
 
-/** The log continues at `firstIndex`. Entries before that index which no damage explains are missing. */
+/**
+ * The log continues at `firstIndex`. Entries before that index which no damage explains are
+ * missing.
+ */
 function settlePending(
   survey: OngoingSurvey,
   partition: PartitionSurvey,
@@ -214,7 +221,10 @@ function missing(
   note(survey, { partitionId, ...range, file: undefined, what, lost: 'entries' });
 }
 
-/** Completes a partition after its last run. The last damaged places reach as far as they say themselves, or to an unknown end. */
+/**
+ * Completes a partition after its last run. The last damaged places reach as far as they say
+ * themselves, or to an unknown end.
+ */
 function finish(survey: OngoingSurvey, partition: PartitionSurvey): void {
   const { partitionId, base, compactedIndex, pending } = partition;
   let expected = partition.nextIndex;

@@ -1,6 +1,6 @@
-// Names that do not make a directory count as used. The root of a new volume or a shared folder often holds files of
-// the file system or the operating system. Whatever needs an empty directory ignores these names and leaves the files
-// alone.
+// Names that do not make a directory count as used. The root of a new volume or a shared folder
+// often holds files of the file system or the operating system. Whatever needs an empty directory
+// ignores these names and leaves the files alone.
 
 import { readdir } from 'node:fs/promises';
 
@@ -36,12 +36,14 @@ const ignoredNames: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Names with a variable part: the trash folder of a user, files removed while they were open (NFS, FUSE), and what
- * macOS writes next to a file on a foreign file system.
+ * Names with a variable part: the trash folder of a user, files removed while they were open (NFS,
+ * FUSE), and what macOS writes next to a file on a foreign file system.
  */
 const ignoredPattern = /^(?:\.trash-\d+|\.nfs[\da-f]+|\.fuse_hidden[\da-f]+|\._.+)$/i;
 
-/** The names in a directory that are not ignored. If there are none, the directory counts as empty. */
+/**
+ * The names in a directory that are not ignored. If there are none, the directory counts as empty.
+ */
 export async function dataNamesIn(path: string): Promise<string[]> {
   return (await readdir(path)).filter((name) => !isIgnored(name));
 }

@@ -1,5 +1,6 @@
-// Asks Linux whether this process still has its record lock on a file. `fcntl` does not tell a process about its own
-// locks, but `/proc/self/fdinfo` lists each lock with the descriptor that took it.
+// Asks Linux whether this process still has its record lock on a file. `fcntl` does not tell a
+// process about its own locks, but `/proc/self/fdinfo` lists each lock with the descriptor that
+// took it.
 
 import { closeSync, fstatSync, openSync, readdirSync, readSync, statSync } from 'node:fs';
 
@@ -11,7 +12,9 @@ export interface LockProbe {
 /** This buffer holds all lines up to the first lock. */
 const text = Buffer.alloc(256);
 
-/** A probe for the lock that this process has on `file` now; undefined if the system does not tell. */
+/**
+ * A probe for the lock that this process has on `file` now; undefined if the system does not tell.
+ */
 export function openLockProbe(file: string): LockProbe | undefined {
   try {
     const { dev, ino } = statSync(file, { bigint: true });

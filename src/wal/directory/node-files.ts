@@ -1,4 +1,5 @@
-// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes and syncs a single file.
+// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes
+// and syncs a single file.
 
 import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -38,15 +39,16 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
 }
 
 /**
- * The files in directory `name` of the store at `storePath`. They need no lock of their own. Their syncs write much
- * data and run in the thread pool.
+ * The files in directory `name` of the store at `storePath`. They need no lock of their own. Their
+ * syncs write much data and run in the thread pool.
  */
 export function directoryFiles(storePath: string, name: string): Files {
   const path = join(storePath, name);
   return {
     async claim() {
       const isNew = (await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined;
-      // An earlier process may have ended between a rename and its sync. The log store syncs its own directory.
+      // An earlier process may have ended between a rename and its sync. The log store syncs its
+      // own directory.
       await syncDirectory(isNew ? storePath : path);
     },
     async release() {},
@@ -54,7 +56,10 @@ export function directoryFiles(storePath: string, name: string): Files {
   };
 }
 
-/** The files in directory `name` of a closed store, for reading only. Creates nothing and works on read-only files. */
+/**
+ * The files in directory `name` of a closed store, for reading only. Creates nothing and works on
+ * read-only files.
+ */
 export function closedDirectoryFiles(storePath: string, name: string): Files {
   return {
     async claim() {},
@@ -79,7 +84,8 @@ function filesIn(
     async list() {
       const found: FileEntry[] = [];
       for (const name of await names()) {
-        // Some file systems keep a removed file under another name until it is closed, so a name may be gone again.
+        // Some file systems keep a removed file under another name until it is closed, so a name
+        // may be gone again.
         const stats = await unlessMissing(stat(join(path, name)));
         if (stats !== undefined) found.push({ name, byteLength: stats.size });
       }

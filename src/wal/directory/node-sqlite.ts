@@ -1,5 +1,6 @@
-// Loads `node:sqlite` when it is needed. Node.js prints a warning that the module is experimental. The parts used here
-// (open, exec, prepare, blobs) have been stable since it exists, so the warning is suppressed.
+// Loads `node:sqlite` when it is needed. Node.js prints a warning that the module is experimental.
+// The parts used here (open, exec, prepare, blobs) have been stable since it exists, so the warning
+// is suppressed.
 
 import process from 'node:process';
 import { KommanderError } from '../../base/errors.ts';
@@ -18,7 +19,10 @@ export function importSqlite(): Promise<Sqlite> {
   return loading;
 }
 
-/** Deno's `exec` gives only SQLite's text for a result. These are the results that the stores tell apart. */
+/**
+ * Deno's `exec` gives only SQLite's text for a result. These are the results that the stores tell
+ * apart.
+ */
 const codesOfTexts: ReadonlyMap<string, number> = new Map([
   ['database is locked', 5],
   ['database disk image is malformed', 11],

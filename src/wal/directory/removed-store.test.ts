@@ -1,4 +1,5 @@
-// Stores whose directory is removed while they are open: the system still accepts writes that no later start can read.
+// Stores whose directory is removed while they are open: the system still accepts writes that no
+// later start can read.
 
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';

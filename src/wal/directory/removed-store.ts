@@ -1,5 +1,7 @@
-// Whether the files of an open store are still in their directory. The system lets a process write to removed files
-// without an error, but nobody can read them after a restart. Every engine has the file `LOCK` in the directory while the store is open, so this file is looked for once a second, which costs two microseconds.
+// Whether the files of an open store are still in their directory. The system lets a process write
+// to removed files without an error, but nobody can read them after a restart. Every engine has the
+// file `LOCK` in the directory while the store is open, so this file is looked for once a second,
+// which costs two microseconds.
 
 import { type BigIntStats, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,7 +9,9 @@ import process from 'node:process';
 
 const intervalNs = 1_000_000_000n;
 
-/** Makes a function that throws once the lock file of the open store in `path` is gone or replaced. */
+/**
+ * Makes a function that throws once the lock file of the open store in `path` is gone or replaced.
+ */
 export function removalCheck(path: string): () => void {
   const file = join(path, 'LOCK');
   const find = (): BigIntStats | undefined =>

@@ -1,5 +1,5 @@
-// Which directories any durable engine takes for its own: what the roots of volumes, operating systems and people have
-// left there is no data, and stays as it is.
+// Which directories any durable engine takes for its own: what the roots of volumes, operating
+// systems and people have left there is no data, and stays as it is.
 
 import assert from 'node:assert/strict';
 import { chmod, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';

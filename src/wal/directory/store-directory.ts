@@ -1,4 +1,6 @@
-// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names the engine and the version that wrote the store, so that no engine mistakes the files of another one for an empty store.
+// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names
+// the engine and the version that wrote the store, so that no engine mistakes the files of another
+// one for an empty store.
 
 import { closeSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
@@ -21,7 +23,8 @@ export interface StoreFormat {
 }
 
 /**
- * The directory in the options of a log store. The option is checked because programs in JavaScript may pass anything.
+ * The directory in the options of a log store. The option is checked because programs in JavaScript
+ * may pass anything.
  *
  * @throws INVALID_OPTION
  */
@@ -55,7 +58,8 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
 }
 
 /**
- * Whether the existing directory `path` holds a store; false if one can begin there. Writes nothing.
+ * Whether the existing directory `path` holds a store; false if one can begin there. Writes
+ * nothing.
  *
  * @throws WAL_VERSION, WAL_FAILED as `claimStoreDirectory`
  */
@@ -147,7 +151,9 @@ function formatIn(text: string): StoreFormat | undefined {
   return engine === undefined ? undefined : { engine, version: Number(version) };
 }
 
-/** Marks a store as unfinished while it is filled. Until `publishMark`, the store cannot be opened. */
+/**
+ * Marks a store as unfinished while it is filled. Until `publishMark`, the store cannot be opened.
+ */
 export async function withholdMark(path: string): Promise<void> {
   await rename(join(path, markName), join(path, unfinishedName));
   await syncDirectory(path);
@@ -215,14 +221,14 @@ async function writeMark(path: string, text: string): Promise<void> {
 }
 
 /**
- * Syncs the parents of new directories, up to the first one that existed before. Otherwise a power loss could remove
- * them.
+ * Syncs the parents of new directories, up to the first one that existed before. Otherwise a power
+ * loss could remove them.
  */
 async function syncParents(path: string, firstMade: string): Promise<void> {
   const top = dirname(resolve(firstMade));
   for (let at = dirname(resolve(path)); ; at = dirname(at)) {
-    // Under the permission model the parent may be out of reach. The usual file systems store the name of a new
-    // directory with its first sync.
+    // Under the permission model the parent may be out of reach. The usual file systems store the
+    // name of a new directory with its first sync.
     if ('permission' in process && !process.permission.has('fs.read', at)) return;
     await syncDirectory(at);
     if (at === top || at === dirname(at)) return;

@@ -1,4 +1,5 @@
-// A process that reads the file `LOCK` of its own store drops the record lock. The store still has only one writer.
+// A process that reads the file `LOCK` of its own store drops the record lock. The store still has
+// only one writer.
 
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -15,7 +16,10 @@ import { isSocketTaken, tryTakeSocket } from './lock-socket.ts';
 const skip = process.platform !== 'linux' && 'only Linux tells a process about its locks';
 const batch = { writes: [], meta: new Map([['note', new Uint8Array(1)]]), sync: true };
 
-/** The arguments of a process that locks as earlier releases do, and keeps the lock until its input ends. */
+/**
+ * The arguments of a process that locks as earlier releases do, and keeps the lock until its input
+ * ends.
+ */
 function rival(lockFile: string): string[] {
   const program = `
     const database = new (require('node:sqlite').DatabaseSync)(process.argv[1]);

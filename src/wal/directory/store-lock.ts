@@ -1,6 +1,8 @@
-// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite takes one. The operating system drops that lock when the process ends in any way, and the lock also works between containers that share a directory.
-// But a process also loses such a lock when it closes any descriptor of the file, for example after copying it. So the
-// owner checks its lock and takes it again, and meanwhile a second lock keeps others out (`lock-socket.ts`).
+// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite takes
+// one. The operating system drops that lock when the process ends in any way, and the lock also
+// works between containers that share a directory. But a process also loses such a lock when it
+// closes any descriptor of the file, for example after copying it. So the owner checks its lock and
+// takes it again, and meanwhile a second lock keeps others out (`lock-socket.ts`).
 
 import { existsSync, statSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +29,9 @@ export interface StoreLock {
 }
 
 export interface WriterLock extends StoreLock {
-  /** Takes the lock again if it was dropped. Throws if another process has it, or had it meanwhile. */
+  /**
+   * Takes the lock again if it was dropped. Throws if another process has it, or had it meanwhile.
+   */
   check(): void;
 }
 
@@ -41,7 +45,8 @@ export interface WriterLock extends StoreLock {
 export async function lockStore(path: string): Promise<WriterLock> {
   const { DatabaseSync } = await importSqlite();
   const file = join(path, lockName);
-  // The socket is taken first, so that a process which is refused does not take a dropped lock from under its owner.
+  // The socket is taken first, so that a process which is refused does not take a dropped lock from
+  // under its owner.
   const freeSocket = await tryTakeSocket(path);
   if (freeSocket === undefined) throw openElsewhere(path, undefined);
   let database: DatabaseSync | undefined;
@@ -83,7 +88,11 @@ function heldLock(database: DatabaseSync, file: string, freeSocket: () => void):
   };
 }
 
-/** Sets the time of the file, so that an owner which has lost the lock unknowingly sees that another process was here. @returns the new time of the file */
+/**
+ * Sets the time of the file, so that an owner which has lost the lock unknowingly sees that another
+ * process was here.
+ * @returns the new time of the file
+ */
 function stamp(file: string): bigint {
   try {
     const seconds = Date.now() / 1_000;
@@ -114,8 +123,9 @@ function openElsewhere(path: string, cause: unknown): KommanderError {
 }
 
 /**
- * Prevents processes from opening the store in directory `path` until `unlock` is called. Writes nothing. Readers
- * share the lock file, and every engine needs it exclusively (RocksDB's own lock covers the same bytes).
+ * Prevents processes from opening the store in directory `path` until `unlock` is called. Writes
+ * nothing. Readers share the lock file, and every engine needs it exclusively (RocksDB's own lock
+ * covers the same bytes).
  *
  * @throws WAL_LOCKED a process has the store open
  * @throws WAL_FAILED the lock file cannot be read

@@ -1,4 +1,5 @@
-// How the engines report a damaged store: as WAL_CORRUPT with the place. No engine drops data silently.
+// How the engines report a damaged store: as WAL_CORRUPT with the place. No engine drops data
+// silently.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';

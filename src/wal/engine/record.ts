@@ -1,5 +1,6 @@
-// The records that durable engines store next to the runs: hard state, base, compaction mark, metadata of the node and
-// batch marks. Each engine decides where it keeps them. Layout, little-endian:
+// The records that durable engines store next to the runs: hard state, base, compaction mark,
+// metadata of the node and batch marks. Each engine decides where it keeps them. Layout,
+// little-endian:
 //
 //   0  u8  format version (1)     2  2 B  zero                              8  body
 //   1  u8  kind                   4  u32  CRC-32 of bytes 8 … end
@@ -95,7 +96,10 @@ export function decodeHardState(bytes: Uint8Array): HardState {
   return { term, votedFor: votedFor === 0 ? undefined : votedFor, commitIndex };
 }
 
-/** Body: index u53, term u53, four lists of replica ids, flags u8 (1: auto leave, 2: data follows), data. */
+/**
+ * Body: index u53, term u53, four lists of replica ids, flags u8 (1: auto leave, 2: data follows),
+ * data.
+ */
 export function encodeBase(base: LogBase): Uint8Array {
   const { confState } = base;
   const writer = openRecord(RecordKind.base, 64 + (base.data?.byteLength ?? 0));

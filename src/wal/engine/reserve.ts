@@ -1,16 +1,19 @@
-// Which batches may use the space that an engine keeps in reserve for a full disk. Each engine decides how large its reserve is, and where to keep it.
+// Which batches may use the space that an engine keeps in reserve for a full disk. Each engine
+// decides how large its reserve is, and where to keep it.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { WalBatch } from '../../ports/wal.ts';
 import { payloadBytesOf } from '../../raft/types.ts';
 
-/** Maximum size of metadata in a batch that may use the reserve. The partition map is the largest. */
+/**
+ * Maximum size of metadata in a batch that may use the reserve. The partition map is the largest.
+ */
 const metadataBytesMax = 524_288;
 
 /**
- * Whether a batch has no data of the application, but only what a node needs to start, vote and lead: terms, votes, the
- * first entry of a leader, metadata. Such a batch may use the reserve, so that a node on a full disk can continue to
- * serve reads.
+ * Whether a batch has no data of the application, but only what a node needs to start, vote and
+ * lead: terms, votes, the first entry of a leader, metadata. Such a batch may use the reserve, so
+ * that a node on a full disk can continue to serve reads.
  */
 export function isEssential({ writes, meta }: WalBatch): boolean {
   return (

@@ -1,4 +1,5 @@
-// The index of runs against a plain list, over long sequences of appends, truncations, compactions and moves.
+// The index of runs against a plain list, over long sequences of appends, truncations, compactions
+// and moves.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

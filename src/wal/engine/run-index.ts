@@ -1,5 +1,7 @@
-// Which runs of a partition are stored, and where: what an engine looks up in memory to read, truncate and compact a
-// log. All engines use this index. RocksDB finds a run by its first index; the other engines add the numbers that they need to find a run. A run ends where the next one begins, and the last one at the partition's last index.
+// Which runs of a partition are stored, and where: what an engine looks up in memory to read,
+// truncate and compact a log. All engines use this index. RocksDB finds a run by its first index;
+// the other engines add the numbers that they need to find a run. A run ends where the next one
+// begins, and the last one at the partition's last index.
 
 import { assert } from '../../base/assert.ts';
 import type { StoredPartition } from '../../ports/wal.ts';
@@ -13,7 +15,8 @@ export type IndexedRun<Place extends string = never> = {
 export interface RunIndex<Place extends string = never> {
   readonly names: readonly ('firstIndex' | Place)[];
   /**
-   * One list for each number of a run, in the order of the log. A number takes eight bytes this way, and several times as many in an object.
+   * One list for each number of a run, in the order of the log. A number takes eight bytes this
+   * way, and several times as many in an object.
    */
   readonly columns: { [Column in 'firstIndex' | Place]: number[] };
   /** Position of the oldest run. The runs at earlier positions are removed. */
@@ -23,16 +26,24 @@ export interface RunIndex<Place extends string = never> {
 /** What an open store knows of a partition. */
 export interface IndexedPartition<Place extends string = never> {
   stored: StoredPartition;
-  /** The runs of `stored.compactedIndex + 1 … stored.lastIndex`. The first run may begin earlier. */
+  /**
+   * The runs of `stored.compactedIndex + 1 … stored.lastIndex`. The first run may begin earlier.
+   */
   runs: RunIndex<Place>;
 }
 
 /** The index of any engine. */
 type Positions = Pick<RunIndex, 'columns' | 'head'>;
 
-/** Removed runs are cut from the lists when they outnumber both this limit and the runs that are left. */
+/**
+ * Removed runs are cut from the lists when they outnumber both this limit and the runs that are
+ * left.
+ */
 const removedCountMax = 1_024;
-/** Lists up to this length are allocated exactly, because spare capacity adds up over thousands of partitions. */
+/**
+ * Lists up to this length are allocated exactly, because spare capacity adds up over thousands of
+ * partitions.
+ */
 export const exactCountMax = 4;
 
 export function emptyRunIndex<Place extends string = never>(
@@ -75,7 +86,10 @@ export function runOf<Place extends string>(
   return end > runs.head ? runAt(runs, end - 1) : undefined;
 }
 
-/** Positions in the columns of the runs that contain a range. The result is empty if the oldest run begins after `fromIndex`. */
+/**
+ * Positions in the columns of the runs that contain a range. The result is empty if the oldest run
+ * begins after `fromIndex`.
+ */
 export function positionsOf(
   runs: Positions,
   range: { readonly fromIndex: LogIndex; readonly endIndex: LogIndex },

@@ -1,6 +1,7 @@
-// Which rows of runs a write adds and deletes, in the engines that keep one row per run (RocksDB and SQLite). A run
-// that is truncated in the middle is stored again without its end. Compaction inside a run only moves the compaction
-// mark, and the row is deleted once the mark has passed the whole run.
+// Which rows of runs a write adds and deletes, in the engines that keep one row per run (RocksDB
+// and SQLite). A run that is truncated in the middle is stored again without its end. Compaction
+// inside a run only moves the compaction mark, and the row is deleted once the mark has passed the
+// whole run.
 
 import { assert, must } from '../../base/assert.ts';
 import { encodeRuns, readRunHeader } from '../../ports/run.ts';
@@ -18,7 +19,10 @@ export interface RunRows<Place extends string> {
   delete(run: IndexedRun<Place>): void;
 }
 
-/** The run that `write` truncates in the middle. The engine shortens this run before it calls `planRuns`. */
+/**
+ * The run that `write` truncates in the middle. The engine shortens this run before it calls
+ * `planRuns`.
+ */
 export function straddledRun<Place extends string>(
   { stored, runs }: IndexedPartition<Place>,
   write: PartitionWrite,
@@ -52,7 +56,8 @@ export function planRuns<Place extends string>(
   if (dropsLog(before, write)) for (const run of removeFrom(runs, 0)) rows.delete(run);
   const [first] = write.entries;
   if (first !== undefined) {
-    // If the write replaces all entries above the mark, a run that begins below the mark is deleted too.
+    // If the write replaces all entries above the mark, a run that begins below the mark is deleted
+    // too.
     const isWhole = first.index === before.compactedIndex + 1;
     for (const run of removeFrom(runs, isWhole ? 0 : first.index)) rows.delete(run);
     let firstIndex = first.index;

@@ -1,5 +1,5 @@
-// What surrounds every durable engine, with an engine whose answers the test gives: what callers get when opening, closing
-// and failing meet.
+// What surrounds every durable engine, with an engine whose answers the test gives: what callers
+// get when opening, closing and failing meet.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

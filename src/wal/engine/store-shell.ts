@@ -1,5 +1,5 @@
-// What all engines with files have in common: a store is opened once, has one write at a time and reads beside it,
-// stays WAL_FAILED after a failure, and finishes earlier calls before it closes.
+// What all engines with files have in common: a store is opened once, has one write at a time and
+// reads beside it, stays WAL_FAILED after a failure, and finishes earlier calls before it closes.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -28,13 +28,19 @@ export interface StoreEvents extends WalEvents {
   failed(cause: unknown): void;
 }
 
-/** An engine. `Store` is its open store. An error of one of the functions makes the store WAL_FAILED, unless stated otherwise. */
+/**
+ * An engine. `Store` is its open store. An error of one of the functions makes the store
+ * WAL_FAILED, unless stated otherwise.
+ */
 export interface StoreEngine<Store> {
   readonly path: string;
   readonly snapshots: SnapshotStore;
   /** Whether `path` is a directory of a real file system, and not of a simulated disk. */
   readonly isOnDisk: boolean;
-  /** After a failure nothing stays open, and `open` can be called again. A KommanderError is passed on unchanged. */
+  /**
+   * After a failure nothing stays open, and `open` can be called again. A KommanderError is passed
+   * on unchanged.
+   */
   open(events: StoreEvents): Promise<{ readonly store: Store; readonly contents: WalContents }>;
   stored(store: Store, partitionId: PartitionId): StoredPartition | undefined;
   blockedMs?(store: Store): number | undefined;
@@ -68,7 +74,10 @@ export interface StoreEngine<Store> {
 
 /** How long an idle store may be without a lock that its process has dropped (`store-lock.ts`). */
 const lockCheckMs = 100;
-/** No process can open a store in this time. So for a write that follows another at once, the lock is checked only at the end. */
+/**
+ * No process can open a store in this time. So for a write that follows another at once, the lock
+ * is checked only at the end.
+ */
 const lockTrustMs = 1;
 
 /** Makes a log store of an engine. */
@@ -183,7 +192,8 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   async function closeStore(): Promise<void> {
     const before = opening;
     await Promise.allSettled([before]);
-    // The earlier `open` has failed. Another `open` may already be running and must not be disturbed.
+    // The earlier `open` has failed. Another `open` may already be running and must not be
+    // disturbed.
     if (opening !== before) return;
     const last = must(store, 'what was opened is there');
     store = undefined;

@@ -1,5 +1,6 @@
-// What a batch does to the log of one partition, as a pure function: the rules of the port (`ports/wal.ts`). Every engine applies these rules before it stores anything. So a batch that breaks a rule changes nothing, and all engines agree on
-// the result.
+// What a batch does to the log of one partition, as a pure function: the rules of the port
+// (`ports/wal.ts`). Every engine applies these rules before it stores anything. So a batch that
+// breaks a rule changes nothing, and all engines agree on the result.
 
 import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -59,7 +60,8 @@ export function isEmptyWrite(write: PartitionWrite): boolean {
 }
 
 /**
- * The state of each partition after each part of a batch, in the order of the parts. Changes nothing.
+ * The state of each partition after each part of a batch, in the order of the parts. Changes
+ * nothing.
  *
  * @throws AssertionError a part breaks a rule of the port
  */
@@ -80,7 +82,8 @@ export function afterBatch(
 /**
  * The partition from which `range` is read.
  *
- * @throws INVALID_ARGUMENT the range is empty, or not all of it is stored; `details` says what is stored
+ * @throws INVALID_ARGUMENT the range is empty, or not all of it is stored; `details` says what is
+ *   stored
  */
 export function partitionToRead<Partition extends { readonly stored: StoredPartition }>(
   partitions: ReadonlyMap<PartitionId, Partition>,
@@ -115,7 +118,8 @@ export function partitionIn<Partition>(
 }
 
 /**
- * The state of a partition after `write`, which is applied in this order: hard state, base, entries, compaction.
+ * The state of a partition after `write`, which is applied in this order: hard state, base,
+ * entries, compaction.
  *
  * @throws AssertionError the write breaks a rule of the port
  */

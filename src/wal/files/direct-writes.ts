@@ -1,5 +1,6 @@
-// Lays out writes that bypass the page cache (`O_DIRECT`): whole blocks, from aligned memory. A log is rarely read, and
-// caching the log costs more processor time than everything else in a large write. `node-file.ts` makes the system calls.
+// Lays out writes that bypass the page cache (`O_DIRECT`): whole blocks, from aligned memory. A log
+// is rarely read, and caching the log costs more processor time than everything else in a large
+// write. `node-file.ts` makes the system calls.
 
 import { constants } from 'node:fs';
 import { diskFiguresAt } from './free-bytes.ts';
@@ -17,7 +18,10 @@ export function hasDirectWrites(directory: string): boolean {
   return 'O_DIRECT' in constants && coherentTypes.includes(diskFiguresAt(directory)?.type ?? 0);
 }
 
-/** Memory for one direct write. V8 gives a resizable buffer pages of its own, so the buffer is aligned. */
+/**
+ * Memory for one direct write. V8 gives a resizable buffer pages of its own, so the buffer is
+ * aligned.
+ */
 export function alignedBuffer(): Uint8Array {
   return new Uint8Array(new ArrayBuffer(directBytesMax, { maxByteLength: directBytesMax }));
 }
@@ -31,7 +35,8 @@ export function blockEnd(position: number): number {
 }
 
 /**
- * Yields `head` and `parts` as whole blocks in `buffer`, which each piece overwrites. Zeros fill the last block.
+ * Yields `head` and `parts` as whole blocks in `buffer`, which each piece overwrites. Zeros fill
+ * the last block.
  *
  * @param head what the first block holds before the parts
  */

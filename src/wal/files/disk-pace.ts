@@ -1,6 +1,7 @@
-// Decides on which thread the calls on a store's files run. The thread pool costs 0.06 to 0.1 ms per call, half the time
-// of a sync on a good disk, and on a busy node a whole turn of the event loop. So short calls run on the calling thread.
-// When the disk becomes slow, the calls move to the pool, so that the node can report the slow disk and transfer leadership.
+// Decides on which thread the calls on a store's files run. The thread pool costs 0.06 to 0.1 ms
+// per call, half the time of a sync on a good disk, and on a busy node a whole turn of the event
+// loop. So short calls run on the calling thread. When the disk becomes slow, the calls move to the
+// pool, so that the node can report the slow disk and transfer leadership.
 
 /** If recent syncs take longer than this on average, they run in the thread pool. */
 const inlineSyncMsMax = 1;
@@ -13,7 +14,10 @@ const turnMsMax = 2;
 export interface DiskPace {
   /** The average of recent short syncs, each with the direct writes before it. */
   syncMs: number;
-  /** The time for which calls have blocked the calling thread: in total, and in this turn of the event loop. */
+  /**
+   * The time for which calls have blocked the calling thread: in total, and in this turn of the
+   * event loop.
+   */
   blockedMs: number;
   turnMs: number | undefined;
 }
@@ -32,7 +36,8 @@ export function newPace(): DiskPace {
 /**
  * Makes a short call that waits for the disk.
  *
- * @param isFirst whether the call is the first of its batch. The sockets then get a turn before the call blocks, so that messages travel while the disk works
+ * @param isFirst whether the call is the first of its batch. The sockets then get a turn before the
+ *   call blocks, so that messages travel while the disk works
  * @returns the duration of the call in milliseconds
  */
 export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean): Promise<number> {

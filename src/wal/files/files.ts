@@ -1,5 +1,6 @@
-// What the engines with files of their own need from a file system. `directory/node-files.ts` implements the interface for a real disk. The
-// simulator has a disk that loses what was not synced.
+// What the engines with files of their own need from a file system. `directory/node-files.ts`
+// implements the interface for a real disk. The simulator has a disk that loses what was not
+// synced.
 
 import { constants } from 'node:os';
 import { KommanderError } from '../../base/errors.ts';
@@ -7,18 +8,30 @@ import { errorCodeOf } from '../../base/thrown.ts';
 
 /** The files of one store, by name. Names contain no directory. */
 export interface Files {
-  /** Creates the directory for its owner only, and locks it for this process until `release`. @throws WAL_LOCKED */
+  /**
+   * Creates the directory for its owner only, and locks it for this process until `release`.
+   * @throws WAL_LOCKED
+   */
   claim(): Promise<void>;
-  /** Throws if the lock of `claim` has not kept another process out. Absent if the lock is always reliable. */
+  /**
+   * Throws if the lock of `claim` has not kept another process out. Absent if the lock is always
+   * reliable.
+   */
   checkClaim?(): void;
-  /** Unlocks the directory. Idempotent. The name is public through the option `files` of `segmentWal`. */
+  /**
+   * Unlocks the directory. Idempotent. The name is public through the option `files` of
+   * `segmentWal`.
+   */
   release(): Promise<void>;
   list(): Promise<readonly FileEntry[]>;
-  /** The names that `list` would return. Present if names are cheaper to get without their sizes. */
+  /**
+   * The names that `list` would return. Present if names are cheaper to get without their sizes.
+   */
   names?(): Promise<readonly string[]>;
   /**
-   * Opens a file for reading and writing. With `create` the file must not exist yet, without it the file must exist:
-   * see `isMissing`. With `isAppended` a write may also put zeros after its end, and the file is rarely read.
+   * Opens a file for reading and writing. With `create` the file must not exist yet, without it the
+   * file must exist: see `isMissing`. With `isAppended` a write may also put zeros after its end,
+   * and the file is rarely read.
    */
   open(
     name: string,
@@ -30,7 +43,9 @@ export interface Files {
   remove(name: string): Promise<void>;
   /** After this, earlier creations, renames and removals survive a power loss. */
   syncNames(): Promise<void>;
-  /** A number below 2^52 that nobody can guess. Absent on a simulated disk, whose runs must repeat. */
+  /**
+   * A number below 2^52 that nobody can guess. Absent on a simulated disk, whose runs must repeat.
+   */
   secretNumber?(): number;
   /** How many bytes this process may still write. Absent if the disk cannot tell. */
   freeBytes?(): number;
@@ -54,7 +69,8 @@ export interface StoredFile {
   /** After this, earlier writes survive a power loss (`fdatasync`). */
   sync(): Promise<void>;
   /**
-   * Returns fewer bytes at the end of the file. The result belongs to the caller: it is part of `buffer` if the buffer is large enough, and otherwise a new array.
+   * Returns fewer bytes at the end of the file. The result belongs to the caller: it is part of
+   * `buffer` if the buffer is large enough, and otherwise a new array.
    */
   read(
     range: { readonly position: number; readonly byteLength: number },
@@ -65,7 +81,9 @@ export interface StoredFile {
 
 type ReadBytes = (range: Parameters<StoredFile['read']>[0]) => Promise<Uint8Array>;
 
-/** Reads at least `pieceBytes` at a time, and gives views of the last piece for ranges within it. */
+/**
+ * Reads at least `pieceBytes` at a time, and gives views of the last piece for ranges within it.
+ */
 export function readingAhead(read: ReadBytes, pieceBytes: number): ReadBytes {
   let piece: Uint8Array = new Uint8Array(0);
   let start = 0;
@@ -83,7 +101,10 @@ export function isMissing(error: unknown): boolean {
   return errorCodeOf(error) === 'ENOENT';
 }
 
-/** Whether an error says that the disk is full or a quota is used up. Node.js has no error code for an exceeded quota. */
+/**
+ * Whether an error says that the disk is full or a quota is used up. Node.js has no error code for
+ * an exceeded quota.
+ */
 export function isOutOfSpace(error: unknown): boolean {
   if (!(error instanceof Error) || !('code' in error)) return false;
   return error.code === 'ENOSPC' || ('errno' in error && error.errno === -constants.errno.EDQUOT);

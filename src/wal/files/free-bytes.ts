@@ -1,6 +1,6 @@
-// Computes the free space of a disk from the result of `statfs`. Blocks are counted in units of `frsize`. `bsize` is
-// the preferred size of a write. Both are usually equal, but on virtiofs, which containers on a desktop use, `bsize` is
-// 256 times as large.
+// Computes the free space of a disk from the result of `statfs`. Blocks are counted in units of
+// `frsize`. `bsize` is the preferred size of a write. Both are usually equal, but on virtiofs,
+// which containers on a desktop use, `bsize` is 256 times as large.
 
 import { statfsSync } from 'node:fs';
 import process from 'node:process';
@@ -12,7 +12,10 @@ export interface DiskFigures {
   readonly bsize: number;
   /** Missing in older versions of Node.js. */
   readonly frsize?: number;
-  /** All blocks; 0 if the file system does not know its size, such as ramfs or FUSE without `statfs`. */
+  /**
+   * All blocks; 0 if the file system does not know its size, such as ramfs or FUSE without
+   * `statfs`.
+   */
   readonly blocks: number;
   /** Blocks available to this process. */
   readonly bavail: number;
@@ -24,8 +27,8 @@ const fuseType = 0x65735546;
 const usualBlockBytes = 4_096;
 
 /**
- * The space on a disk; undefined if its file system does not tell. If the unit is unknown, the result is too low rather
- * than too high.
+ * The space on a disk; undefined if its file system does not tell. If the unit is unknown, the
+ * result is too low rather than too high.
  */
 export function diskSpaceOf(figures: DiskFigures): DiskSpace | undefined {
   const { type, bsize, frsize, blocks, bavail } = figures;
@@ -43,7 +46,9 @@ export function diskSpaceAt(path: string): DiskSpace | undefined {
   return figures === undefined ? undefined : diskSpaceOf(figures);
 }
 
-/** Undefined if the file system has no `statfs`. Takes 2 µs; in the thread pool it would take 50. */
+/**
+ * Undefined if the file system has no `statfs`. Takes 2 µs; in the thread pool it would take 50.
+ */
 export function diskFiguresAt(path: string): DiskFigures | undefined {
   try {
     return statfsSync(path);
@@ -54,7 +59,10 @@ export function diskFiguresAt(path: string): DiskFigures | undefined {
   }
 }
 
-/** Bytes that this process may still write at `path`. Infinite on a disk of unknown size: only a write finds it full. */
+/**
+ * Bytes that this process may still write at `path`. Infinite on a disk of unknown size: only a
+ * write finds it full.
+ */
 export function freeBytesAt(path: string): number {
   return diskSpaceAt(path)?.freeBytes ?? Number.POSITIVE_INFINITY;
 }
@@ -63,7 +71,10 @@ export function freeBytesAt(path: string): number {
 const plentyBytes = 4_294_967_296;
 const plentySeconds = 0.1;
 
-/** Makes a function that gives the free bytes at `path`. While there are plenty, the function asks the system only once in `plentySeconds`. */
+/**
+ * Makes a function that gives the free bytes at `path`. While there are plenty, the function asks
+ * the system only once in `plentySeconds`.
+ */
 export function freeBytesGauge(path: string): () => number {
   let freeBytes = 0;
   let askedSeconds = 0;

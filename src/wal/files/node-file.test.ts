@@ -1,4 +1,5 @@
-// Direct writes to a real file: whatever their size and place, nothing before them changes, and readers see them.
+// Direct writes to a real file: whatever their size and place, nothing before them changes, and
+// readers see them.
 
 import assert from 'node:assert/strict';
 import { constants } from 'node:fs';

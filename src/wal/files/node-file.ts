@@ -1,5 +1,6 @@
-// One file on a real disk. `disk-pace.ts` decides on which thread its short calls run. The files of a log are written
-// directly where that is possible (`direct-writes.ts`); reads always use the page cache.
+// One file on a real disk. `disk-pace.ts` decides on which thread its short calls run. The files of
+// a log are written directly where that is possible (`direct-writes.ts`); reads always use the page
+// cache.
 
 import * as fs from 'node:fs';
 import process from 'node:process';
@@ -10,7 +11,10 @@ import type { StoredFile } from './files.ts';
 
 /** Buffers in one system call. */
 const partsMax = 512;
-/** Bytes that are written to a file in a row on the calling thread. The next write runs in the thread pool, so that other work gets a turn. */
+/**
+ * Bytes that are written to a file in a row on the calling thread. The next write runs in the
+ * thread pool, so that other work gets a turn.
+ */
 const inlineBytesMax = 1_048_576;
 /** A sync of more bytes runs in the thread pool, and says nothing about the time of a short one. */
 const inlineSyncBytesMax = 262_144;
@@ -27,14 +31,19 @@ const openFile = promisify(fs.open);
 export interface Disk {
   /** Undefined: all syncs and reads run in the thread pool. */
   readonly pace: DiskPace | undefined;
-  /** The idle buffers for direct writes. There are as many as files were written at the same time. */
+  /**
+   * The idle buffers for direct writes. There are as many as files were written at the same time.
+   */
   readonly buffers: Uint8Array[];
 }
 
 interface OpenFile extends Disk {
   readonly path: string;
   readonly fd: number;
-  /** The owner of `fd` under Node.js's permission model, which lets only a handle sync, in the thread pool. */
+  /**
+   * The owner of `fd` under Node.js's permission model, which lets only a handle sync, in the
+   * thread pool.
+   */
   readonly handle: fs.promises.FileHandle | undefined;
   /** The size of the file when it was opened. */
   readonly byteLength: number;
@@ -51,7 +60,10 @@ interface OpenFile extends Disk {
   isWritten: boolean;
 }
 
-/** @param isDirect writes may bypass the page cache, and then fill the rest of their last block with zeros */
+/**
+ * @param isDirect writes may bypass the page cache, and then fill the rest of their last block with
+ *   zeros
+ */
 export async function openStoredFile(
   disk: Disk,
   path: string,
@@ -125,7 +137,8 @@ async function writeDirectly(
       }
       at += blocks.length;
     }
-    // A write further on, such as a witness, must not make the next append read its block from the disk.
+    // A write further on, such as a witness, must not make the next append read its block from the
+    // disk.
     if (tail !== undefined && position > blockEnd(tail.end)) file.tail = tail;
   } finally {
     buffers.push(buffer);
@@ -188,7 +201,8 @@ async function close({ fd, handle, directFd, isWritten, byteLength }: OpenFile):
     if (directFd !== undefined) fs.closeSync(directFd);
   } finally {
     if (handle !== undefined) await handle.close();
-    // Closing takes long only if it has to flush data, or to free the blocks of a large file that was removed.
+    // Closing takes long only if it has to flush data, or to free the blocks of a large file that
+    // was removed.
     else if (isWritten || byteLength > inlineBytesMax) await closeFile(fd);
     else fs.closeSync(fd);
   }

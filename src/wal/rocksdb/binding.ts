@@ -1,5 +1,5 @@
-// Types for the parts of `@nxtedition/rocksdb` that are used here: the package has none. It is a RocksDB binding with
-// the API of abstract-level 1.x.
+// Types for the parts of `@nxtedition/rocksdb` that are used here: the package has none. It is a
+// RocksDB binding with the API of abstract-level 1.x.
 
 export interface RocksBatch {
   put(key: Uint8Array, value: Uint8Array): RocksBatch;

@@ -1,5 +1,6 @@
-// What the RocksDB engine does with its directory besides using the library: it locks it and keeps copies of the logs,
-// which prove what must have survived. This is an interface so that the simulator can replace the disk.
+// What the RocksDB engine does with its directory besides using the library: it locks it and keeps
+// copies of the logs, which prove what must have survived. This is an interface so that the
+// simulator can replace the disk.
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,10 +23,15 @@ import { fillReserve, makeRoomToOpen } from './reserve.ts';
 
 export interface RocksDbDirectory {
   /**
-   * Creates the directory, or checks that this engine wrote it. @throws WAL_VERSION, WAL_CORRUPT, DISK_FULL, WAL_FAILED
+   * Creates the directory, or checks that this engine wrote it. @throws WAL_VERSION, WAL_CORRUPT,
+   * DISK_FULL, WAL_FAILED
    */
   claim(): Promise<void>;
-  /** Locks the claimed directory. If the method is absent or gives undefined, only RocksDB's own lock protects the store. @throws WAL_LOCKED, DISK_FULL, WAL_FAILED */
+  /**
+   * Locks the claimed directory. If the method is absent or gives undefined, only RocksDB's own
+   * lock protects the store.
+   * @throws WAL_LOCKED, DISK_FULL, WAL_FAILED
+   */
   lock?(): Promise<WriterLock | undefined>;
   /** Where a log of the closed store ends with bytes that RocksDB will drop. */
   unreadableEnd?(): Promise<UnreadableEnd | undefined>;
@@ -46,7 +52,10 @@ export interface RocksDbDirectory {
 }
 
 export interface RocksDbReserve {
-  /** Frees the space if the closed store could not be opened without it. Returns whether the space was freed. */
+  /**
+   * Frees the space if the closed store could not be opened without it. Returns whether the space
+   * was freed.
+   */
   makeRoomToOpen(freeBytes: number): Promise<boolean>;
   /** Reserves `wantedBytes`, or less if the disk has less. Returns the reserved bytes. */
   fill(room: { readonly wantedBytes: number; readonly freeBytes: number }): Promise<number>;
@@ -59,7 +68,8 @@ export function fileDirectory(path: string): RocksDbDirectory {
   return {
     async claim() {
       await claimStoreDirectory(path, rocksdbFormat);
-      // RocksDB would create a new store, and remove the tables of the old one when it is opened the next time.
+      // RocksDB would create a new store, and remove the tables of the old one when it is opened
+      // the next time.
       if (lacksCurrentFile(await readdir(path)))
         throw corrupt('the file is missing, but the tables and logs of its store are there', {
           file: 'CURRENT',
@@ -87,7 +97,10 @@ export function fileDirectory(path: string): RocksDbDirectory {
   };
 }
 
-/** Whether a directory with these files has tables or logs, but not the file that says which of them are current. */
+/**
+ * Whether a directory with these files has tables or logs, but not the file that says which of them
+ * are current.
+ */
 export function lacksCurrentFile(names: readonly string[]): boolean {
   return !names.includes('CURRENT') && names.some((name) => /^\d+\.(?:sst|log)$/.test(name));
 }
@@ -96,8 +109,8 @@ export function lacksCurrentFile(names: readonly string[]): boolean {
 export const lostLogName = '*.log';
 
 /**
- * Whether the log of the store in `path` is missing. RocksDB creates a log before `CURRENT` names a second manifest,
- * and creates the next log before it removes one.
+ * Whether the log of the store in `path` is missing. RocksDB creates a log before `CURRENT` names a
+ * second manifest, and creates the next log before it removes one.
  */
 export async function hasLostLog(path: string): Promise<boolean> {
   const names = await readdir(path);

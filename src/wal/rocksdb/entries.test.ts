@@ -1,4 +1,5 @@
-// Reads of a RocksDB store beside a write: the index in memory knows of a batch before RocksDB has it.
+// Reads of a RocksDB store beside a write: the index in memory knows of a batch before RocksDB has
+// it.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,11 +1,12 @@
-// The keys of the RocksDB log store. Integers are big-endian, so that the runs of a partition are in order, after all
-// records:
+// The keys of the RocksDB log store. Integers are big-endian, so that the runs of a partition are
+// in order, after all records:
 //
 //   0 + "kommander"      mark of the last batch  3 + partition u32                       base
 //   1 + name             metadata of the node    4 + partition u32                       compaction mark
 //   2 + partition u32    hard state              5 + partition u32 + first index u64     run
 //
-// Frequent keys come from the pool of `Buffer`: native code needs them outside the heap, where each allocation is expensive.
+// Frequent keys come from the pool of `Buffer`: native code needs them outside the heap, where each
+// allocation is expensive.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';

@@ -1,5 +1,6 @@
-// The few operations that the RocksDB engine needs, implemented with `@nxtedition/rocksdb`. That package is optional:
-// it is loaded when a store is opened. This file also has the options that tune RocksDB for a log.
+// The few operations that the RocksDB engine needs, implemented with `@nxtedition/rocksdb`. That
+// package is optional: it is loaded when a store is opened. This file also has the options that
+// tune RocksDB for a log.
 
 import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
@@ -13,22 +14,26 @@ export interface RocksDbLibrary {
   /**
    * Opens the store in the existing directory `path`. An empty directory becomes a new store.
    *
-   * @throws WAL_LOCKED, WAL_CORRUPT, WAL_FAILED; DISK_FULL nothing is lost, and the store can be opened once there is
-   * space
+   * @throws WAL_LOCKED, WAL_CORRUPT, WAL_FAILED; DISK_FULL nothing is lost, and the store can be
+   *   opened once there is space
    */
   open(path: string): Promise<RocksDbHandle>;
 }
 
 export interface RocksDbHandle {
-  /** For how long writes have blocked the calling thread, in total. Absent if writes run on another thread. */
+  /**
+   * For how long writes have blocked the calling thread, in total. Absent if writes run on another
+   * thread.
+   */
   blockedMs?(): number;
   /** A unique name that the store got when it was created. */
   readonly identity: string;
   /**
-   * Atomic. With `sync` it resolves when the operations survive a power loss; without it nothing is synced.
+   * Atomic. With `sync` it resolves when the operations survive a power loss; without it nothing is
+   * synced.
    *
-   * @throws DISK_FULL nothing was written. The handle can still read, but it refuses all writes, even if there is space
-   * again: close the store and open it again
+   * @throws DISK_FULL nothing was written. The handle can still read, but it refuses all writes,
+   *   even if there is space again: close the store and open it again
    */
   write(
     operations: readonly RocksDbOperation[],
@@ -121,8 +126,8 @@ async function openHandle(store: RocksLevel): Promise<RocksDbHandle> {
     identity: store.identity,
     blockedMs: () => blockedMs,
     async write(operations, options) {
-      // The binding writes and syncs on this thread. The sockets send first: messages to the followers travel while
-      // this disk works.
+      // The binding writes and syncs on this thread. The sockets send first: messages to the
+      // followers travel while this disk works.
       await setImmediate();
       const batch = store.batch();
       for (const { key, value } of operations) {
@@ -145,7 +150,8 @@ async function openHandle(store: RocksLevel): Promise<RocksDbHandle> {
       try {
         await store.close();
       } catch (error) {
-        // RocksDB has closed the store. It only reports that it could not finish the write that the full disk refused.
+        // RocksDB has closed the store. It only reports that it could not finish the write that the
+        // full disk refused.
         if (!isUnfinished(error)) throw error;
       }
     },
@@ -208,9 +214,9 @@ function causeOf(error: unknown): unknown {
 }
 
 /**
- * Whether a write failed because the disk is full or a quota is used up. RocksDB says so only in the text of its
- * message. If a sync fails for this reason, it is unknown what was written: that counts as a failed disk, not as a full
- * one.
+ * Whether a write failed because the disk is full or a quota is used up. RocksDB says so only in
+ * the text of its message. If a sync fails for this reason, it is unknown what was written: that
+ * counts as a failed disk, not as a full one.
  */
 function isWithoutRoom(error: unknown): boolean {
   const text = messageOf(causeOf(error));

@@ -1,13 +1,17 @@
-// On which machines RocksDB works. Its package has binaries for two kinds of machines and does not check for others: on
-// an old processor the process would crash in the middle of a write. One function describes the machine and another one
-// judges the description, so that tests can judge machines other than their own.
+// On which machines RocksDB works. Its package has binaries for two kinds of machines and does not
+// check for others: on an old processor the process would crash in the middle of a write. One
+// function describes the machine and another one judges the description, so that tests can judge
+// machines other than their own.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 
-/** The name has no literal type: the package has no types, and programs that compile against ours must not need them. */
+/**
+ * The name has no literal type: the package has no types, and programs that compile against ours
+ * must not need them.
+ */
 export const packageName: string = '@nxtedition/rocksdb';
 export const installCommand: string = `npm install ${packageName}`;
 
@@ -26,15 +30,19 @@ export interface Machine {
 /** Why RocksDB should not be used. */
 export interface RocksDbObstacle {
   readonly reason: string;
-  /** `never`: it does not run. `newStores`: it runs, but no new store should use it. `install`: it can be installed. */
+  /**
+   * `never`: it does not run. `newStores`: it runs, but no new store should use it. `install`: it
+   * can be installed.
+   */
   readonly bars: 'never' | 'newStores' | 'install';
 }
 
 /** The oldest glibc with which the binary for Linux loads. */
 const glibcMin = [2, 34] as const;
 /**
- * The binary for Linux was compiled for processors with this feature. It also uses features of the same generation
- * (BMI2, FMA, LZCNT). These other features are not checked, because virtual machines often hide them from Linux although they work.
+ * The binary for Linux was compiled for processors with this feature. It also uses features of the
+ * same generation (BMI2, FMA, LZCNT). These other features are not checked, because virtual
+ * machines often hide them from Linux although they work.
  */
 const cpuFeatureNeeded = 'avx2';
 

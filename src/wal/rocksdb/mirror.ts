@@ -1,6 +1,6 @@
-// RocksDB cannot open a store without writing to it: it recovers, writes tables and removes logs. So the readers open a
-// mirror in a temporary directory, with links to the tables, which RocksDB never changes, and copies of the other
-// files.
+// RocksDB cannot open a store without writing to it: it recovers, writes tables and removes logs.
+// So the readers open a mirror in a temporary directory, with links to the tables, which RocksDB
+// never changes, and copies of the other files.
 
 import { constants, copyFile, mkdir, readdir, symlink } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -56,7 +56,8 @@ async function linkOrCopy(from: string, to: string): Promise<void> {
   try {
     await symlink(from, to);
   } catch {
-    // On Windows, links need a privilege that few users have. If the copy fails too, its error says why.
+    // On Windows, links need a privilege that few users have. If the copy fails too, its error says
+    // why.
     await copy(from, to);
   }
 }

@@ -1,5 +1,7 @@
-// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. A mirror of the directory is read row by row. If
-// RocksDB refuses a block of a table, the reader searches for the next key that can be read. After damage in the middle of a log, the rest of that log is lost.
+// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). This
+// reader exists because the engine refuses to open a store with one damaged record. A mirror of the
+// directory is read row by row. If RocksDB refuses a block of a table, the reader searches for the
+// next key that can be read. After damage in the middle of a log, the rest of that log is lost.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -30,7 +32,8 @@ import { keepLogsAside, provingLog } from './recovery.ts';
 import { stepsIn } from './steps.ts';
 
 /**
- * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ * Opens the closed store in directory `path` for reading. No process may open it for writing
+ * meanwhile.
  *
  * @throws MISSING_DEPENDENCY
  * @throws WAL_FAILED the directory cannot be read, or there is no space for a copy of its logs
@@ -81,7 +84,10 @@ function damageIn(message: string): StoreItem {
   return damageItem(plainly(message), { file: fileIn(message) });
 }
 
-/** The message of RocksDB without the path of the mirror, which no longer exists when the message is read. */
+/**
+ * The message of RocksDB without the path of the mirror, which no longer exists when the message is
+ * read.
+ */
 function plainly(message: string): string {
   return message
     .replace(/^the log store is damaged: /, '')
@@ -202,7 +208,8 @@ function runAt(
 }
 
 /**
- * The entries that may be lost at an unreadable place. The place may have held the end of one partition, other partitions as a whole, and the start of a last one.
+ * The entries that may be lost at an unreadable place. The place may have held the end of one
+ * partition, other partitions as a whole, and the start of a last one.
  */
 function* lostBetween(
   what: string,
@@ -219,7 +226,8 @@ function* lostBetween(
     yield damageItem(what, { ...damage, partitionId, index });
   }
   if (to === undefined) return;
-  // What was lost before this row may not have mattered, but a node does not read past the place either.
+  // What was lost before this row may not have mattered, but a node does not read past the place
+  // either.
   const index = to.partitionId === from?.partitionId ? from.nextIndex : undefined;
   const lastIndex = Math.max(index ?? 0, to.nextIndex - 1);
   yield damageItem(what, { ...damage, partitionId: to.partitionId, index, lastIndex });

@@ -1,4 +1,5 @@
-// What the copies of the logs prove: every intact mark counts, wherever it is in the file, and nothing else does.
+// What the copies of the logs prove: every intact mark counts, wherever it is in the file, and
+// nothing else does.
 
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';

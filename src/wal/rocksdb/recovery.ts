@@ -1,8 +1,9 @@
-// Checks that RocksDB has recovered every acknowledged batch. RocksDB recovers its log up to the first damaged record
-// and then removes the log. RocksDB does not say whether the damage was a torn write at the end, which was never
-// acknowledged, or in the middle. So copies of the logs are kept while RocksDB opens. Each batch has a mark with the number
-// of the last batch that was synced before it. If a mark in the copies names a later batch than the recovered one,
-// acknowledged batches are lost.
+// Checks that RocksDB has recovered every acknowledged batch. RocksDB recovers its log up to the
+// first damaged record and then removes the log. RocksDB does not say whether the damage was a torn
+// write at the end, which was never acknowledged, or in the middle. So copies of the logs are kept
+// while RocksDB opens. Each batch has a mark with the number of the last batch that was synced
+// before it. If a mark in the copies names a later batch than the recovered one, acknowledged
+// batches are lost.
 
 import { createReadStream } from 'node:fs';
 import { copyFile, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
@@ -30,11 +31,17 @@ async function logsIn(path: string): Promise<string[]> {
   return (await readdir(path)).filter((name) => logPattern.test(name));
 }
 
-/** A log of RocksDB consists of blocks. Each begins with a record: checksum u32, length u16, type u8, and the data. */
+/**
+ * A log of RocksDB consists of blocks. Each begins with a record: checksum u32, length u16, type
+ * u8, and the data.
+ */
 const logBlockBytes = 32_768;
 const logHeaderBytes = 7;
 
-/** Where a log of the closed store in `path` ends with bytes that are not whole records. RocksDB drops them silently. */
+/**
+ * Where a log of the closed store in `path` ends with bytes that are not whole records. RocksDB
+ * drops them silently.
+ */
 export async function unreadableEnd(path: string): Promise<UnreadableEnd | undefined> {
   for (const file of await logsIn(path)) {
     const { size } = await stat(join(path, file));
@@ -112,8 +119,9 @@ async function linkOrCopy(from: string, to: string): Promise<void> {
 }
 
 /**
- * All intact marks in a log. They are found by their key, without parsing the format of the log. A mark that the log
- * splits between two of its blocks is missed, but the batches around it have marks too.
+ * All intact marks in a log. They are found by their key, without parsing the format of the log. A
+ * mark that the log splits between two of its blocks is missed, but the batches around it have
+ * marks too.
  */
 async function* marksOf(file: string): AsyncGenerator<BatchMark> {
   const handle = await open(file, 'r');

@@ -1,7 +1,8 @@
-// Reserves disk space for opening a RocksDB store on a full disk, with a file of random bytes. RocksDB writes when it
-// opens, mainly the content of its logs. Without space for these writes RocksDB does not open, and a restarted node could not even
-// serve reads. So the file is removed in that case, and created again when there is space. The file grows with the logs, in
-// steps, while the store is in use.
+// Reserves disk space for opening a RocksDB store on a full disk, with a file of random bytes.
+// RocksDB writes when it opens, mainly the content of its logs. Without space for these writes
+// RocksDB does not open, and a restarted node could not even serve reads. So the file is removed in
+// that case, and created again when there is space. The file grows with the logs, in steps, while
+// the store is in use.
 
 import { open, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,7 +17,10 @@ const openBytes = 2 * mebibyte;
 const stepBytes = 8 * mebibyte;
 /** This size is enough for nearly all logs that RocksDB leaves behind. */
 const reserveBytesMax = 96 * mebibyte;
-/** What stays free when the file is created again on a full disk, for votes and the metadata of a start. */
+/**
+ * What stays free when the file is created again on a full disk, for votes and the metadata of a
+ * start.
+ */
 const leftBytes = mebibyte;
 
 /** How much an open may write for logs of this size. */
@@ -31,7 +35,10 @@ export function reserveBytesFor(loggedBytes: number): number {
   return Math.min(steps * stepBytes, reserveBytesMax);
 }
 
-/** Frees the space if the closed store in `path` could not be opened without it. @returns whether the space was freed */
+/**
+ * Frees the space if the closed store in `path` could not be opened without it.
+ * @returns whether the space was freed
+ */
 export async function makeRoomToOpen(path: string, freeBytes: number): Promise<boolean> {
   if (freeBytes >= bytesToOpen(await logBytes(path))) return false;
   await rm(join(path, reserveName), { force: true });
@@ -39,8 +46,8 @@ export async function makeRoomToOpen(path: string, freeBytes: number): Promise<b
 }
 
 /**
- * Makes the file as large as `wantedBytes`, or as the disk allows. No sync is needed: after a power loss it is created
- * again.
+ * Makes the file as large as `wantedBytes`, or as the disk allows. No sync is needed: after a power
+ * loss it is created again.
  *
  * @returns the size of the file
  */

@@ -1,5 +1,6 @@
-// The RocksDB store when its disk has no room: what is refused before anything happens, and what becomes of a store that
-// met the end of its disk in a write, which RocksDB answers by writing nothing any more.
+// The RocksDB store when its disk has no room: what is refused before anything happens, and what
+// becomes of a store that met the end of its disk in a write, which RocksDB answers by writing
+// nothing any more.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,11 +1,14 @@
-// Reads the rows of a RocksDB store and continues after a place that RocksDB refuses to read. A block with a wrong
-// checksum makes every read of its keys fail, and RocksDB does not say where the block ends. So the next readable key
-// is searched for.
+// Reads the rows of a RocksDB store and continues after a place that RocksDB refuses to read. A
+// block with a wrong checksum makes every read of its keys fail, and RocksDB does not say where the
+// block ends. So the next readable key is searched for.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { RocksDbHandle, RocksDbRow } from './library.ts';
 
-/** `gap`: rows may be missing between the rows before and after it. `what` is the message of RocksDB. */
+/**
+ * `gap`: rows may be missing between the rows before and after it. `what` is the message of
+ * RocksDB.
+ */
 export type RocksDbStep =
   | { readonly kind: 'row'; readonly row: RocksDbRow }
   | { readonly kind: 'gap'; readonly what: string };
@@ -21,7 +24,8 @@ export async function* stepsIn(
   const { end } = range;
   let from: Uint8Array | undefined = range.from;
   while (from !== undefined) {
-    // Rows are read in large chunks until a read fails, and then row by row up to the damaged place.
+    // Rows are read in large chunks until a read fails, and then row by row up to the damaged
+    // place.
     const walk: { nextKey: Uint8Array; what: string | undefined } = {
       nextKey: from,
       what: undefined,
@@ -73,8 +77,9 @@ async function tryRead<Result>(
 }
 
 /**
- * The first readable key after the unreadable key `from`, or undefined if there is none before `end`. If several
- * unreadable blocks are close to each other, a readable one between them may be skipped. The skipped block then counts as lost.
+ * The first readable key after the unreadable key `from`, or undefined if there is none before
+ * `end`. If several unreadable blocks are close to each other, a readable one between them may be
+ * skipped. The skipped block then counts as lost.
  */
 async function nextReadable(
   handle: RocksDbHandle,

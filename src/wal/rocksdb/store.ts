@@ -1,5 +1,6 @@
-// The state of an open RocksDB store, and how the store is opened and closed. Opening checks that RocksDB has recovered
-// every acknowledged batch (`recovery.ts`). While the logs grow, disk space is reserved for the next open (`reserve.ts`).
+// The state of an open RocksDB store, and how the store is opened and closed. Opening checks that
+// RocksDB has recovered every acknowledged batch (`recovery.ts`). While the logs grow, disk space
+// is reserved for the next open (`reserve.ts`).
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionId, WalContents } from '../../ports/wal.ts';
@@ -30,7 +31,9 @@ export interface OpenStore {
   /** `lastBatch` when RocksDB was opened. All batches up to this one are in tables. */
   openedBatch: number;
   interruption: Interruption | undefined;
-  /** The batch that is being written. Until it is done, the index in memory is ahead of the store. */
+  /**
+   * The batch that is being written. Until it is done, the index in memory is ahead of the store.
+   */
   putting: Promise<number | undefined> | undefined;
   /** Reads that are using the handle. */
   readonly reading: Set<Promise<unknown>>;
@@ -41,7 +44,9 @@ export interface OpenStore {
   keeping: Promise<void> | undefined;
 }
 
-/** RocksDB found the disk full: it can still read, but it refuses writes until it is opened again. */
+/**
+ * RocksDB found the disk full: it can still read, but it refuses writes until it is opened again.
+ */
 export interface Interruption {
   /** The batch that was refused. */
   readonly batchNumber: number;
@@ -122,8 +127,9 @@ export async function closeStore(store: OpenStore, isSound: boolean): Promise<vo
 }
 
 /**
- * Writes a mark which says that the last batch was synced. Without the mark, damage to that batch would look like a torn
- * write. The mark itself needs no sync: if the mark is lost, the store looks like one whose process was killed.
+ * Writes a mark which says that the last batch was synced. Without the mark, damage to that batch
+ * would look like a torn write. The mark itself needs no sync: if the mark is lost, the store looks
+ * like one whose process was killed.
  */
 async function proveLastBatch(store: OpenStore): Promise<void> {
   const { handle, lastBatch, syncedBatch } = store;
@@ -166,8 +172,8 @@ async function fillReserve(
     const room = { wantedBytes, freeBytes: directory.freeBytes() };
     store.keptBytes = (await directory.reserve?.fill(room)) ?? Number.POSITIVE_INFINITY;
   } catch {
-    // If the disk has failed, writes to the log fail as well and report it. The reserve is only needed for a start on a
-    // full disk.
+    // If the disk has failed, writes to the log fail as well and report it. The reserve is only
+    // needed for a start on a full disk.
     store.keptBytes = Number.POSITIVE_INFINITY;
   }
 }

@@ -1,4 +1,5 @@
-// A store with many partitions answers the first reads from what `open` has read, within limits and never with old entries.
+// A store with many partitions answers the first reads from what `open` has read, within limits and
+// never with old entries.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -21,7 +22,10 @@ function runOf(index: number, term: number, byteLength = 1): Entry[] {
   return numbered(laidOut([{ kind: EntryKind.normal, bytes }]), { index, term });
 }
 
-/** Each partition has entries of the terms 1 … 4, and its base at the first. `bytesOf` is the size of the third. */
+/**
+ * Each partition has entries of the terms 1 … 4, and its base at the first. `bytesOf` is the size
+ * of the third.
+ */
 async function reopened(t: TestContext, count: number, bytesOf = (_id: number): number => 1) {
   const path = await mkdtemp(join(tmpdir(), 'kommander-tails-'));
   let scanCount = 0;

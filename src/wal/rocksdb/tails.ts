@@ -1,5 +1,6 @@
-// Keeps the short logs that `open` has read anyway, until the node asks for them. A node that starts reads every log from
-// its base on, and with thousands of partitions an iterator for each would take a fifth of the start.
+// Keeps the short logs that `open` has read anyway, until the node asks for them. A node that
+// starts reads every log from its base on, and with thousands of partitions an iterator for each
+// would take a fifth of the start.
 
 import type { PartitionId, ReadRange, WalBatch } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
@@ -27,7 +28,10 @@ export interface Tails {
   bytes: number;
 }
 
-/** Keeps the run that was just added to the scan, if it is after the base. A tail beyond the limits is dropped whole. */
+/**
+ * Keeps the run that was just added to the scan, if it is after the base. A tail beyond the limits
+ * is dropped whole.
+ */
 export function keepRun(
   tails: Tails,
   { stored: { partitionId, base }, lastIndex }: PartitionScan,
@@ -48,7 +52,10 @@ export function keepRun(
   tail.runs.push(run.value);
 }
 
-/** Drops all tails if the batch has entries: only entries can replace what was kept, and they show that the start is over. */
+/**
+ * Drops all tails if the batch has entries: only entries can replace what was kept, and they show
+ * that the start is over.
+ */
 export function dropTails({ kept }: Tails, { writes }: WalBatch): void {
   if (kept.size > 0 && writes.some(({ entries }) => entries.length > 0)) kept.clear();
 }

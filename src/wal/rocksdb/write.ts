@@ -1,5 +1,5 @@
-// Turns a batch into one atomic write of RocksDB, and updates the index in memory. `engine/run-rows.ts` decides which
-// runs are added and deleted.
+// Turns a batch into one atomic write of RocksDB, and updates the index in memory.
+// `engine/run-rows.ts` decides which runs are added and deleted.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -19,7 +19,10 @@ import type { OpenStore } from './store.ts';
 import { batchMark, indexOf } from './store.ts';
 import { dropTails } from './tails.ts';
 
-/** Once the index in memory is changed, every failure is final, because the index may differ from the store. */
+/**
+ * Once the index in memory is changed, every failure is final, because the index may differ from
+ * the store.
+ */
 export async function putBatch(
   store: OpenStore,
   batch: WalBatch,
@@ -57,7 +60,8 @@ export async function putBatch(
 }
 
 /**
- * RocksDB refuses this batch and all later ones. The index in memory is read again from the store, so that reads work.
+ * RocksDB refuses this batch and all later ones. The index in memory is read again from the store,
+ * so that reads work.
  */
 async function interrupt(store: OpenStore, batchNumber: number): Promise<void> {
   try {

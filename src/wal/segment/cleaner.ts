@@ -1,6 +1,7 @@
-// Frees disk space that is held by segments with little live data. When more than half of the data is dead, the live
-// data of the oldest segment is copied to the end of the stream, a portion with each batch, and then the segment is
-// removed. So a partition that is rarely written cannot keep old segments on the disk forever.
+// Frees disk space that is held by segments with little live data. When more than half of the data
+// is dead, the live data of the oldest segment is copied to the end of the stream, a portion with
+// each batch, and then the segment is removed. So a partition that is rarely written cannot keep
+// old segments on the disk forever.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -19,7 +20,9 @@ import { readFrom, type Segment, type SegmentStore } from './store.ts';
 /** Number of segments of dead data that are always allowed. */
 const deadSegmentsMax = 2;
 /**
- * Number of segments of dead data that are allowed while the oldest segment is wholly dead and waits to be reused. Reuse takes half the disk traffic of a new file, and a checkpoint of the default size frees this many segments at once. On a disk that is nearly full, no segment waits.
+ * Number of segments of dead data that are allowed while the oldest segment is wholly dead and
+ * waits to be reused. Reuse takes half the disk traffic of a new file, and a checkpoint of the
+ * default size frees this many segments at once. On a disk that is nearly full, no segment waits.
  */
 const idleSegmentsMax = 5;
 /** Bytes moved with one batch: as many as the batch has, but within these limits. */
@@ -44,10 +47,14 @@ interface Move {
 export interface Cleaner {
   /** The segment that is being emptied: the oldest one. */
   victim: Segment | undefined;
-  /** What was live in the victim at the beginning and has not been read yet. In reverse order: the last element is next. */
+  /**
+   * What was live in the victim at the beginning and has not been read yet. In reverse order: the
+   * last element is next.
+   */
   waiting: Survivor[];
   /**
-   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays until that survivor is no longer needed.
+   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays
+   * until that survivor is no longer needed.
    */
   damaged: Survivor | undefined;
   /** What was read and can be written with the next batch. */
@@ -176,7 +183,10 @@ async function readPortion(
   }
 }
 
-/** Damaged data must not be copied: the new record would have a correct checksum. @throws WAL_CORRUPT */
+/**
+ * Damaged data must not be copied: the new record would have a correct checksum.
+ * @throws WAL_CORRUPT
+ */
 function checkSurvivor(survivor: Survivor, bytes: Uint8Array, file: string): void {
   const { kind, partitionId, index, offset } = survivor;
   const isRun = kind === StreamKind.run;
@@ -195,7 +205,10 @@ export interface PlannedMoves {
 
 const noMoves: PlannedMoves = { records: [], doneCount: 0, isLast: false };
 
-/** Selects the copies for a batch of `batchBytes`. Changes nothing, because the batch may be refused. */
+/**
+ * Selects the copies for a batch of `batchBytes`. Changes nothing, because the batch may be
+ * refused.
+ */
 export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: number): PlannedMoves {
   const { victim } = cleaner;
   if (victim === undefined || cleaner.reading !== undefined) return noMoves;

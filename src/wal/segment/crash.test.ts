@@ -1,7 +1,8 @@
-// Power losses at every step of the segment engine: before a write, between write and sync, after the sync before the
-// answer, among the changes of the directory; unsynced sectors lost, kept and torn; on a disk that is full at times, and
-// whose steps take long enough for others to come between. What was acknowledged is there, what is there was written, and
-// batches are whole. Segments are small, so that they are sealed, recycled and emptied.
+// Power losses at every step of the segment engine: before a write, between write and sync, after
+// the sync before the answer, among the changes of the directory; unsynced sectors lost, kept and
+// torn; on a disk that is full at times, and whose steps take long enough for others to come
+// between. What was acknowledged is there, what is there was written, and batches are whole.
+// Segments are small, so that they are sealed, recycled and emptied.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';

@@ -1,5 +1,5 @@
-// Reads entries from an open segment store: finds their runs in the index, reads neighbours in one piece, and checks
-// every run.
+// Reads entries from an open segment store: finds their runs in the index, reads neighbours in one
+// piece, and checks every run.
 
 import { must } from '../../base/assert.ts';
 import { decodeRun } from '../../ports/run.ts';
@@ -46,7 +46,10 @@ interface WantedRun extends PlacedRun {
   readonly endIndex: LogIndex;
 }
 
-/** The next runs to read, about as many as needed. Their places are copied, because the index may change meanwhile. */
+/**
+ * The next runs to read, about as many as needed. Their places are copied, because the index may
+ * change meanwhile.
+ */
 function runsFrom(
   runs: PlacedRuns,
   need: { readonly fromIndex: LogIndex; readonly endIndex: LogIndex; readonly bytesMax: number },

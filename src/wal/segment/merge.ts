@@ -1,5 +1,5 @@
-// Merges the summaries of the segments, oldest first, into the state of each partition. Nothing is read or written here.
-// Both `open.ts` and the reader of damaged stores use these rules.
+// Merges the summaries of the segments, oldest first, into the state of each partition. Nothing is
+// read or written here. Both `open.ts` and the reader of damaged stores use these rules.
 
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex } from '../../raft/types.ts';
@@ -89,7 +89,10 @@ function mergedRun(run: SummaryRun, segmentNumber: number): MergedRun {
   return { firstIndex, term, entryCount, offset, byteLength, segmentNumber };
 }
 
-/** Merges two sorted lists. A copy replaces the run with the same first index. Both lists may be long. */
+/**
+ * Merges two sorted lists. A copy replaces the run with the same first index. Both lists may be
+ * long.
+ */
 function withMoved(
   runs: readonly MergedRun[],
   moved: readonly SummaryRun[],
@@ -110,7 +113,10 @@ function withMoved(
   return merged;
 }
 
-/** The partition after the last segment. @throws WAL_CORRUPT its runs and its base do not fit together */
+/**
+ * The partition after the last segment.
+ * @throws WAL_CORRUPT its runs and its base do not fit together
+ */
 export function finishMerge(
   partition: MergedPartition,
   base: LogBase | undefined,
@@ -126,9 +132,13 @@ export function finishMerge(
 }
 
 /**
- * The index after the run's last entry that was not replaced; 0 if no entry above the compaction mark is left.
+ * The index after the run's last entry that was not replaced; 0 if no entry above the compaction
+ * mark is left.
  *
- * Entries are replaced from the next run's first index on. If the next run was compacted, it may be gone while a copy of this run still exists, with its replaced entries. The term of such a copy is below the term of the compaction mark, which is impossible for a run that continues above the mark.
+ * Entries are replaced from the next run's first index on. If the next run was compacted, it may be
+ * gone while a copy of this run still exists, with its replaced entries. The term of such a copy is
+ * below the term of the compaction mark, which is impossible for a run that continues above the
+ * mark.
  */
 export function liveEnd(
   run: MergedRun,

@@ -1,7 +1,8 @@
-// Reads the segments of a store when it is opened: the summary of each from its footer if that is intact, and otherwise
-// from its records. `merge.ts` puts the summaries together. A torn write at the end is removed; damage before the end is WAL_CORRUPT. Two things are
-// written here: zeros over a torn write, so that no later `open` can mistake it for new records, and once more the
-// batches that are not known to be synced.
+// Reads the segments of a store when it is opened: the summary of each from its footer if that is
+// intact, and otherwise from its records. `merge.ts` puts the summaries together. A torn write at
+// the end is removed; damage before the end is WAL_CORRUPT. Two things are written here: zeros over
+// a torn write, so that no later `open` can mistake it for new records, and once more the batches
+// that are not known to be synced.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
@@ -127,8 +128,8 @@ async function readSegments(
         before = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
         empty = { number: segment.number, byteLength: segment.byteLength };
-        // A segment without records is always the last one. For the oldest segment, no earlier one could show that
-        // records are missing.
+        // A segment without records is always the last one. For the oldest segment, no earlier one
+        // could show that records are missing.
         broken ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
       } else {
         surplus.push(segment);
@@ -159,7 +160,8 @@ async function readSegments(
 }
 
 /**
- * Checks that no file is missing at the end. A footer is written only after the next file exists, and older files are removed only when a newer one has records.
+ * Checks that no file is missing at the end. A footer is written only after the next file exists,
+ * and older files are removed only when a newer one has records.
  */
 function checkEnd(
   listed: readonly ListedSegment[],
@@ -218,7 +220,10 @@ interface Unsynced {
   readonly bytes: Uint8Array;
 }
 
-/** Makes the last batches durable. A sync alone is not enough: after a failed sync, Linux keeps the pages that it could not write, and calls them clean. */
+/**
+ * Makes the last batches durable. A sync alone is not enough: after a failed sync, Linux keeps the
+ * pages that it could not write, and calls them clean.
+ */
 function writeAgain(files: Files, { name, from, bytes }: Unsynced): Promise<void> {
   return withFile(files, name, async (file) => {
     await file.write([bytes], from);
@@ -226,12 +231,14 @@ function writeAgain(files: Files, { name, from, bytes }: Unsynced): Promise<void
   });
 }
 
-/** The part of a record's header that says which segment it belongs to and which record it follows. */
+/**
+ * The part of a record's header that says which segment it belongs to and which record it follows.
+ */
 const joinBytes = { from: 8, end: 20 } as const;
 
 /**
- * Reads the segment from its footer, if that is intact and the first record follows the previous segment. A footer is
- * written only after all records before it are synced.
+ * Reads the segment from its footer, if that is intact and the first record follows the previous
+ * segment. A footer is written only after all records before it are synced.
  */
 async function readSealed(
   file: StoredFile,

@@ -1,6 +1,7 @@
-// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. It reads every record and ignores the footers. If
-// only the body of a run is damaged, the record's header still says which entries are lost. After any other damage it
-// continues at the next intact record.
+// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). This
+// reader exists because the engine refuses to open a store with one damaged record. It reads every
+// record and ignores the footers. If only the body of a run is damaged, the record's header still
+// says which entries are lost. After any other damage it continues at the next intact record.
 
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,7 +26,8 @@ import { type ChainEnd, leftoversIn, wholeBatches } from './scan.ts';
 import { emptySummary, noteRecord, readTrailer, trailerBytes } from './summary.ts';
 
 /**
- * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ * Opens the closed store in directory `path` for reading. No process may open it for writing
+ * meanwhile.
  *
  * @throws WAL_FAILED (from `items`) the directory cannot be read
  */
@@ -84,7 +86,8 @@ async function mergedStore(path: string): Promise<MergedStore> {
     if (after === undefined) break;
     join = after;
   }
-  // These are the rules of `open`: a footer is followed by another file, and if older files are gone, there are records.
+  // These are the rules of `open`: a footer is followed by another file, and if older files are
+  // gone, there are records.
   if (isSealed) store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
   const hasNothing = store.partitions.size + store.metadata.size + store.damages.length === 0;
   if (hasNothing && oldest > firstNumber)
@@ -161,7 +164,10 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
   return isEnd ? undefined : join;
 }
 
-/** Where the records end: at the footer, if it is intact. In a reused file, records may have overwritten an old footer whose trailer is still there. */
+/**
+ * Where the records end: at the footer, if it is intact. In a reused file, records may have
+ * overwritten an old footer whose trailer is still there.
+ */
 function recordsEnd(bytes: Uint8Array, number: number): number {
   if (bytes.byteLength < trailerBytes) return bytes.byteLength;
   const trailer = readTrailer(bytes.subarray(bytes.byteLength - trailerBytes), number);
@@ -179,8 +185,8 @@ function nextRecord(bytes: Uint8Array, offset: number, number: number): number |
 }
 
 /**
- * Whether the next segment continues this one, which had no space for another record or a footer. A segment without
- * records is always the last one.
+ * Whether the next segment continues this one, which had no space for another record or a footer. A
+ * segment without records is always the last one.
  */
 async function isFollowed(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
   for await (const { number, bytes } of walk.later()) {

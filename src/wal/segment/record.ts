@@ -1,5 +1,6 @@
-// The records of the segment engine. A segment file is a sequence of records, each at a multiple of 8 bytes. A record
-// has the checksum of the previous one, and the last record of a batch has a flag. Layout, little-endian:
+// The records of the segment engine. A segment file is a sequence of records, each at a multiple of
+// 8 bytes. A record has the checksum of the previous one, and the last record of a batch has a
+// flag. Layout, little-endian:
 //
 //   0  u32  CRC-32 of bytes 4 … 39 and the body (of a run: its header)   16  u32  CRC-32 of the record before
 //   4  u8   format version (1)                                           20  u32  partition
@@ -33,8 +34,8 @@ export const StreamKind = {
   base: 3,
   compaction: 4,
   /**
-   * The body is the length of the name (u32), the name, and the record of the value. It has no value if the metadata is
-   * removed.
+   * The body is the length of the name (u32), the name, and the record of the value. It has no
+   * value if the metadata is removed.
    */
   metadata: 5,
   run: 6,
@@ -54,8 +55,8 @@ export interface StreamRecord {
   /** For a base: it removes all stored entries. */
   readonly dropsLog?: boolean;
   /**
-   * For a run: it is an exact copy of a run in an older segment, and replaces it. It also contains the entries that
-   * were replaced at the end of that run. They stay replaced.
+   * For a run: it is an exact copy of a run in an older segment, and replaces it. It also contains
+   * the entries that were replaced at the end of that run. They stay replaced.
    */
   readonly isMoved?: boolean;
   /** For metadata: what the body says. */
@@ -75,7 +76,9 @@ export interface StreamPlace {
   readonly syncedBatch: number;
 }
 
-/** A record that was read. Its body is only checked as far as the record's own checksum covers it. */
+/**
+ * A record that was read. Its body is only checked as far as the record's own checksum covers it.
+ */
 export interface ReadRecord extends StreamPlace {
   readonly kind: StreamKind;
   readonly partitionId: PartitionId;
@@ -111,7 +114,10 @@ export interface EncodedBatch {
   readonly bodyOffsets: readonly number[];
 }
 
-/** Encodes the records of one batch, in order. @param buffer is used for the result, if it is large enough */
+/**
+ * Encodes the records of one batch, in order.
+ * @param buffer is used for the result, if it is large enough
+ */
 export function encodeBatchRecords(
   records: readonly StreamRecord[],
   place: StreamPlace,
@@ -239,7 +245,9 @@ export function metadataRecord(name: string, value: Metadata['value']): StreamRe
   return { kind: StreamKind.metadata, partitionId: 0, body, metadata: { name, value } };
 }
 
-/** Body of a metadata record. `value` is the record of the value; undefined removes the metadata. */
+/**
+ * Body of a metadata record. `value` is the record of the value; undefined removes the metadata.
+ */
 export function encodeMetadata(name: string, value: Uint8Array | undefined): Uint8Array {
   const ascii = new Uint8Array(name.length);
   const text = tryWriteAscii(ascii, 0, name) ? ascii : utf8Bytes(name);

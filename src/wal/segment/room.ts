@@ -1,6 +1,6 @@
-// Makes room in a segment store: prepares the next file, seals the last one, and retires the oldest. Files are
-// allocated before records go into them, and some allocated space is kept for what a node needs to start and vote on a
-// full disk (`reserve.ts`).
+// Makes room in a segment store: prepares the next file, seals the last one, and retires the
+// oldest. Files are allocated before records go into them, and some allocated space is kept for
+// what a node needs to start and vote on a full disk (`reserve.ts`).
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -24,15 +24,19 @@ const draftName = 'spare.draft';
 /** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
 /**
- * If short batches go through the page cache, the zeros are written in pieces of this size. Linux caches a file in the pieces of its
- * first writes, and every later write and sync walks through a whole piece.
+ * If short batches go through the page cache, the zeros are written in pieces of this size. Linux
+ * caches a file in the pieces of its first writes, and every later write and sync walks through a
+ * whole piece.
  */
 const zerosBytesMin = 65_536;
 /** A new store starts sooner with a short file. */
 const firstBytesMax = 4_194_304;
 /** The reserve is an eighth of a segment, up to this size. */
 const reserveBytesMax = 2_097_152;
-/** What batches and snapshots leave free on the disk: a copy-on-write file system needs space even to overwrite. */
+/**
+ * What batches and snapshots leave free on the disk: a copy-on-write file system needs space even
+ * to overwrite.
+ */
 export const freeBytesMin = 8_388_608;
 /** What a record adds to the footer at most, unless it is metadata. */
 const footerBytesPerRecord = 148;
@@ -76,7 +80,10 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
   return done;
 }
 
-/** Whether the last segment can take the batch. Until the next file is prepared, the end of the segment is the reserve. */
+/**
+ * Whether the last segment can take the batch. Until the next file is prepared, the end of the
+ * segment is the reserve.
+ */
 export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Need): boolean {
   const keptBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
   return roomBytes + keptBytes <= leftBytesOf(store);
@@ -120,8 +127,9 @@ function leftBytesOf(store: SegmentStore): number {
 }
 
 /**
- * Starts to prepare the next segment when the last one is a third full, so that no write has to wait for it. A full disk
- * is ignored: the write that needs the segment tries again and reports it. Any other error makes the store fail.
+ * Starts to prepare the next segment when the last one is a third full, so that no write has to
+ * wait for it. A full disk is ignored: the write that needs the segment tries again and reports it.
+ * Any other error makes the store fail.
  */
 export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
   const last = must(store.segments.at(-1), 'something was written');
@@ -135,7 +143,8 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
 /** @throws DISK_FULL */
 async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
   if (store.preparing !== undefined) await store.preparing.catch(() => {});
-  // A second file with the same number could replace the first one after records were written to it.
+  // A second file with the same number could replace the first one after records were written to
+  // it.
   assert(store.preparing === undefined, 'one file is prepared at a time');
   const { prepared } = store;
   if (prepared !== undefined && prepared.byteLength >= byteLength) return;
@@ -154,7 +163,9 @@ async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
   await store.preparing;
 }
 
-/** Gives the name of the next segment to a file of the right size. Can be repeated after a failure. */
+/**
+ * Gives the name of the next segment to a file of the right size. Can be repeated after a failure.
+ */
 async function nameNext(store: SegmentStore, byteLength: number): Promise<void> {
   const { files, prepared } = store;
   const isRecycled = byteLength === store.segmentBytes && store.hasSpare;
@@ -186,7 +197,8 @@ async function fillDraft(store: SegmentStore, byteLength: number): Promise<void>
       await file.close();
     }
   } catch (cause) {
-    // The space is freed, because other writers need it too. The next attempt starts from the beginning.
+    // The space is freed, because other writers need it too. The next attempt starts from the
+    // beginning.
     await store.files.remove(draftName).catch(() => {});
     throw cause;
   }
@@ -200,7 +212,10 @@ function diskFull(store: SegmentStore, byteLength: number, cause: unknown): Komm
   );
 }
 
-/** Closes the last segment with a footer. Its records are synced first, because the footer will be trusted. */
+/**
+ * Closes the last segment with a footer. Its records are synced first, because the footer will be
+ * trusted.
+ */
 async function seal(store: SegmentStore, last: Segment): Promise<void> {
   const file = await fileOf(store, last);
   if (store.syncedBatch < store.lastBatch) {
@@ -239,8 +254,8 @@ export function retireOldest(store: SegmentStore): Promise<void> {
     if (isKept) await store.files.rename(segmentName(oldest.number), spareName);
     else await store.files.remove(segmentName(oldest.number));
     store.hasSpare ||= isKept;
-    // The removal must be durable before a newer segment is removed: a gap would look like a lost file, and replaced entries would
-    // come back.
+    // The removal must be durable before a newer segment is removed: a gap would look like a lost
+    // file, and replaced entries would come back.
     await store.files.syncNames();
   });
 }

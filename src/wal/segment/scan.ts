@@ -1,6 +1,6 @@
-// Reads a segment without a footer, record by record, while the records are intact and follow each other. After the
-// last one there is either nothing, a torn write, or damage. Later records tell which of these it is, because every record says which
-// batch was synced before it.
+// Reads a segment without a footer, record by record, while the records are intact and follow each
+// other. After the last one there is either nothing, a torn write, or damage. Later records tell
+// which of these it is, because every record says which batch was synced before it.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/bytes.ts';
@@ -24,7 +24,10 @@ export interface ScannedSegment extends SegmentEnd {
   readonly unsyncedOffset: number;
 }
 
-/** What a segment must follow. `crc` is undefined for the oldest one, because the segment before it is gone. */
+/**
+ * What a segment must follow. `crc` is undefined for the oldest one, because the segment before it
+ * is gone.
+ */
 export interface ChainEnd {
   readonly crc: number | undefined;
   readonly batch: number | undefined;
@@ -68,7 +71,8 @@ export interface WholeBatch {
 }
 
 /**
- * The whole batches from offset `from` on, up to the first record that is damaged or does not follow the previous one.
+ * The whole batches from offset `from` on, up to the first record that is damaged or does not
+ * follow the previous one.
  *
  * @param start `areRunsChecked`: also stop at a run whose header is intact, but not its entries
  */
@@ -116,13 +120,17 @@ function isWholeRun(run: Uint8Array): boolean {
 export interface Leftovers {
   /** The highest batch that one of these records says was synced, or 0. */
   readonly syncedBatch: number;
-  /** The offset after the last record that is not the witness, or the place itself if there are none. */
+  /**
+   * The offset after the last record that is not the witness, or the place itself if there are
+   * none.
+   */
   readonly endOffset: number;
 }
 
 /**
- * Searches for intact records at every possible offset. The rest of a reused file holds old entries, whose data may look
- * like records. So a record counts only if its batch number can follow the known batches: each store begins at a random number.
+ * Searches for intact records at every possible offset. The rest of a reused file holds old
+ * entries, whose data may look like records. So a record counts only if its batch number can follow
+ * the known batches: each store begins at a random number.
  */
 export function leftoversIn(
   bytes: Uint8Array,
@@ -147,7 +155,10 @@ export function leftoversIn(
   return { syncedBatch, endOffset };
 }
 
-/** Whether the bytes at `offset`, intact or not, begin like a record that follows the one with checksum `crc`. */
+/**
+ * Whether the bytes at `offset`, intact or not, begin like a record that follows the one with
+ * checksum `crc`.
+ */
 export function beginsRecord(bytes: Uint8Array, offset: number, crc: number | undefined): boolean {
   if (offset + recordHeaderBytes > bytes.byteLength) return false;
   return new ByteReader(bytes, offset + previousCrcOffset).uint32() === crc;

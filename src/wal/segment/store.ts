@@ -1,7 +1,8 @@
-// The state of an open segment store, and access to its files. Segments form a queue: records are added
-// to the last one, and the first one is removed once nothing in it is needed. They are never removed out of order,
-// because what a segment says (entries replaced, a log dropped) applies to all older ones. Only the copy of a run may
-// outlive the run that replaced its end: see `liveEnd` in `merge.ts`.
+// The state of an open segment store, and access to its files. Segments form a queue: records are
+// added to the last one, and the first one is removed once nothing in it is needed. They are never
+// removed out of order, because what a segment says (entries replaced, a log dropped) applies to
+// all older ones. Only the copy of a run may outlive the run that replaced its end: see `liveEnd`
+// in `merge.ts`.
 
 import { must } from '../../base/assert.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -38,7 +39,10 @@ export interface SegmentStore {
   readonly segmentBytes: number;
   readonly partitions: Map<PartitionId, SegmentPartition>;
   readonly metadata: Map<string, PlacedMetadata>;
-  /** Oldest first, without gaps in their numbers. Records are added to the last segment unless `isSealed` is set. */
+  /**
+   * Oldest first, without gaps in their numbers. Records are added to the last segment unless
+   * `isSealed` is set.
+   */
   readonly segments: Segment[];
   isSealed: boolean;
   /** The sums of `byteLength` and `liveBytes` over `segments`. */
@@ -50,7 +54,10 @@ export interface SegmentStore {
   endOffset: number;
   /** The average size of recent batches. */
   batchBytes: number;
-  /** Where batches are encoded. A new buffer for each batch would cost page faults and garbage collections. */
+  /**
+   * Where batches are encoded. A new buffer for each batch would cost page faults and garbage
+   * collections.
+   */
   readonly staging: Uint8Array;
   lastCrc: number;
   lastBatch: number;

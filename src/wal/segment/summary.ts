@@ -1,10 +1,12 @@
-// Summarises what the records of one segment change in the partitions and metadata of the store. The summary grows
-// while the segment is written, and is stored in a footer when it is full. For a segment without a footer it is built
-// from the records. `open` merges the summaries in the order of the segments.
+// Summarises what the records of one segment change in the partitions and metadata of the store.
+// The summary grows while the segment is written, and is stored in a footer when it is full. For a
+// segment without a footer it is built from the records. `open` merges the summaries in the order
+// of the segments.
 //
-// Body of the footer: everything below as varints, lists after their length, but checksums as u32. The last 32 bytes of
-// the file locate it: offset of the body u32, its size u32, segment number u32, CRC-32 of the body u32, CRC-32 of the
-// last record u32, number of the last batch u53, CRC-32 of these fields u32.
+// Body of the footer: everything below as varints, lists after their length, but checksums as u32.
+// The last 32 bytes of the file locate it: offset of the body u32, its size u32, segment number
+// u32, CRC-32 of the body u32, CRC-32 of the last record u32, number of the last batch u53, CRC-32
+// of these fields u32.
 
 import { crc32 } from 'node:zlib';
 import { unreachable } from '../../base/assert.ts';

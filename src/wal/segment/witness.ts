@@ -1,5 +1,9 @@
-// Makes a spoiled block at the end of a segment provable. Short batches share a block, and each of them writes the whole
-// block again. A disk without powersafe overwrite may spoil the block in a power cut, together with every record that proves the batches in it to be synced. The rest would look like a torn write. So once per shared block, the proof is also written far from the block: the witness is a record in the last whole block of the file. The witness is never part of the chain of records.
+// Makes a spoiled block at the end of a segment provable. Short batches share a block, and each of
+// them writes the whole block again. A disk without powersafe overwrite may spoil the block in a
+// power cut, together with every record that proves the batches in it to be synced. The rest would
+// look like a torn write. So once per shared block, the proof is also written far from the block:
+// the witness is a record in the last whole block of the file. The witness is never part of the
+// chain of records.
 
 import { blockBytes, blockStart } from '../files/direct-writes.ts';
 import type { StoredFile } from '../files/files.ts';
@@ -18,7 +22,10 @@ export function witnessOffset(segmentBytes: number): number {
   return blockStart(segmentBytes) - blockBytes;
 }
 
-/** Notes a batch that takes the bytes `from … end - 1`. @returns whether a witness must be written with it */
+/**
+ * Notes a batch that takes the bytes `from … end - 1`.
+ * @returns whether a witness must be written with it
+ */
 export function needsWitness(
   witness: Witness,
   { batchNumber, syncedBatch }: StreamPlace,
@@ -47,9 +54,11 @@ export async function writeWitness(
 }
 
 /**
- * Removes the witness for good, before the next segment gets records. Earlier releases take a witness for the remains of a torn write, and take records after such remains for damage.
+ * Removes the witness for good, before the next segment gets records. Earlier releases take a
+ * witness for the remains of a torn write, and take records after such remains for damage.
  *
- * @param endOffset after the last byte that was written, which the witness protects until it is synced
+ * @param endOffset after the last byte that was written, which the witness protects until it is
+ *   synced
  */
 export async function removeWitness(file: StoredFile, endOffset: number): Promise<void> {
   await file.sync();

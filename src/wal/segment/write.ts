@@ -1,6 +1,6 @@
-// Writes a batch to an open segment store: its records, after the copies that the cleaner has ready, in one write.
-// The index in memory changes only after that write. This code runs for every partition of every batch, so it avoids
-// spreads and small buffers.
+// Writes a batch to an open segment store: its records, after the copies that the cleaner has
+// ready, in one write. The index in memory changes only after that write. This code runs for every
+// partition of every batch, so it avoids spreads and small buffers.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -59,7 +59,10 @@ export async function writeBatch(
   }
 }
 
-/** The cleaner advances with batches. Refused batches count too, or the store's own dead files could keep the disk full. */
+/**
+ * The cleaner advances with batches. Refused batches count too, or the store's own dead files could
+ * keep the disk full.
+ */
 async function cleanAlone({ segments: store, cleaner, events }: OpenStore): Promise<void> {
   const moves = planMoves(store, cleaner, Number.POSITIVE_INFINITY);
   const isMoving = moves.records.length > 0;
@@ -99,7 +102,10 @@ async function writeWithMoves(
   return byteLength;
 }
 
-/** Writes a record which says that everything was synced. Later damage cannot be mistaken for a torn write. */
+/**
+ * Writes a record which says that everything was synced. Later damage cannot be mistaken for a torn
+ * write.
+ */
 export async function endInOrder(store: SegmentStore): Promise<void> {
   const segment = store.segments.at(-1);
   if (segment === undefined) return;
@@ -154,7 +160,10 @@ function recordsOf(
   return records;
 }
 
-/** For each part of a batch, the state of its partition before it. A partition may have several parts. */
+/**
+ * For each part of a batch, the state of its partition before it. A partition may have several
+ * parts.
+ */
 function statesBefore(store: SegmentStore, after: readonly StoredPartition[]): StoredPartition[] {
   const pending = new Map<PartitionId, StoredPartition>();
   return after.map((stored) => {

@@ -1,4 +1,5 @@
-// Beyond the contract of log stores: the form of the file, damage wherever it is, and what a crash leaves at any moment.
+// Beyond the contract of log stores: the form of the file, damage wherever it is, and what a crash
+// leaves at any moment.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -148,7 +149,10 @@ test('an unfinished snapshot is resumed after its last complete block', async ()
   assert.equal(await fileSnapshots(files).resume('s'), undefined, 'of another version');
 });
 
-/** Files whose process dies at the operation with that number: neither it nor anything after it ends. */
+/**
+ * Files whose process dies at the operation with that number: neither it nor anything after it
+ * ends.
+ */
 function mortal(
   files: Files,
   diesAt: number,

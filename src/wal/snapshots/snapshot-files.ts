@@ -1,5 +1,6 @@
-// Stores each snapshot in a file, for every engine, on a disk or in memory. A file is written under a temporary name
-// and renamed when it is complete and synced. So a file with its final name is complete, even after a power loss.
+// Stores each snapshot in a file, for every engine, on a disk or in memory. A file is written under
+// a temporary name and renamed when it is complete and synced. So a file with its final name is
+// complete, even after a power loss.
 
 import { assert } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -35,7 +36,8 @@ import {
 export const finishedEnd = '.snapshot';
 const draftEnd = '.draft';
 /**
- * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an unfinished snapshot, and a sync of the log may have to wait until they are written.
+ * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an
+ * unfinished snapshot, and a sync of the log may have to wait until they are written.
  */
 const unsyncedBytesMax = 8_388_608;
 /** Files up to this size are read with one call when they are opened. */
@@ -44,7 +46,8 @@ const loadedBytesMax = 65_536;
 type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
 
 /**
- * The snapshots in `files`, which contain nothing else. The directory is claimed with the first use.
+ * The snapshots in `files`, which contain nothing else. The directory is claimed with the first
+ * use.
  *
  * @param checkRoom throws DISK_FULL if there is no space for so many more bytes
  */
@@ -121,7 +124,8 @@ export function fileSnapshots(
     remove: (name) =>
       translated(name, async () => {
         await claim(name);
-        // The draft is removed first, because a snapshot of the same name may be started while the old file is removed.
+        // The draft is removed first, because a snapshot of the same name may be started while the
+        // old file is removed.
         await files.remove(name + draftEnd);
         await files.remove(name + finishedEnd);
       }),
@@ -255,7 +259,10 @@ function writerOf(draft: Draft): SnapshotWriter {
 
 type DraftFile = Pick<Draft, 'files' | 'name' | 'file'>;
 
-/** After a failed sync, the page cache shows blocks that the disk lacks. So the draft is removed, and never finished. */
+/**
+ * After a failed sync, the page cache shows blocks that the disk lacks. So the draft is removed,
+ * and never finished.
+ */
 async function syncDraft({ files, name, file }: DraftFile): Promise<void> {
   try {
     await file.sync();
@@ -276,7 +283,10 @@ async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void
   await syncDraft(draft);
 }
 
-/** Size and checksum of the intact part of an unfinished file. Undefined if not even its head is intact. */
+/**
+ * Size and checksum of the intact part of an unfinished file. Undefined if not even its head is
+ * intact.
+ */
 async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined> {
   const head = await file.read({ position: 0, byteLength: headBytes });
   if (!isHead(head)) return undefined;

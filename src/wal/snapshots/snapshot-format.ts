@@ -1,5 +1,6 @@
-// The format of a snapshot's file (docs/internals/stored-formats.md#snapshots): a head, blocks of equal size with a checksum each,
-// and a foot that marks it as complete. Blocks are read and checked one by one, so a part can be read without the rest.
+// The format of a snapshot's file (docs/internals/stored-formats.md#snapshots): a head, blocks of
+// equal size with a checksum each, and a foot that marks it as complete. Blocks are read and
+// checked one by one, so a part can be read without the rest.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
@@ -48,7 +49,9 @@ export function checkHead(bytes: Uint8Array): void {
   if (!isHead(bytes)) throw new MalformedBytesError('the head is damaged or of another version');
 }
 
-/** The checksum includes the number of the block, so that a block in the wrong place is detected. */
+/**
+ * The checksum includes the number of the block, so that a block in the wrong place is detected.
+ */
 export function encodeBlockHead(number: number, content: Uint8Array): Uint8Array {
   assert(content.byteLength > 0, 'a block has content');
   assert(content.byteLength <= blockBytes, 'a block is not too large');

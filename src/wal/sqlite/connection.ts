@@ -1,5 +1,5 @@
-// The connection of the engine to its worker thread. Requests are answered in order. If the worker dies, all waiting
-// and later requests fail.
+// The connection of the engine to its worker thread. Requests are answered in order. If the worker
+// dies, all waiting and later requests fail.
 
 import { Worker } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
@@ -16,7 +16,9 @@ export interface SqliteConnection {
     request: SqliteRequest & { readonly verb: Verb },
     transfer?: readonly ArrayBuffer[],
   ): Promise<SqliteResults[Verb]>;
-  /** Closes the store after all earlier requests. Resolves when the thread has ended. Call it once. */
+  /**
+   * Closes the store after all earlier requests. Resolves when the thread has ended. Call it once.
+   */
   close(): Promise<void>;
 }
 

@@ -1,4 +1,5 @@
-// Damage to a closed SQLite store is found and distinguished from a torn write: in rows, in pages, in the journal.
+// Damage to a closed SQLite store is found and distinguished from a torn write: in rows, in pages,
+// in the journal.
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -305,7 +306,8 @@ async function rootOf(path: string, table: string): Promise<number> {
 async function flipNumberOfLast(path: string, table: string, bit: number): Promise<void> {
   const file = join(path, databaseName);
   const page = (await readFile(file)).subarray(await rootOf(path, table));
-  // The places of the rows stand behind the header of eight bytes, two bytes each; a row begins with its length.
+  // The places of the rows stand behind the header of eight bytes, two bytes each; a row begins
+  // with its length.
   const place = page.readUInt16BE(8 + 2 * (page.readUInt16BE(3) - 1));
   await flipFile(file, (await rootOf(path, table)) + place + 1, bit);
 }
@@ -336,8 +338,9 @@ for (const { name, says, damage } of damages) {
 }
 
 /**
- * Entries 1 … `synced` in synced batches of one entry, then up to `last` in batches that are not synced; then the files as
- * they are at that moment, in another directory: what a process leaves that is killed.
+ * Entries 1 … `synced` in synced batches of one entry, then up to `last` in batches that are not
+ * synced; then the files as they are at that moment, in another directory: what a process leaves
+ * that is killed.
  */
 async function writeAndKill(
   path: string,
@@ -397,7 +400,8 @@ test('what the journal proves is kept when the tables are damaged as well', asyn
     const at = (await readFile(database)).indexOf(fact);
     await flipFile(database, at, 0x20);
     await rejectsOpen(killed, 'WAL_CORRUPT');
-    // The metadata is correct again, but the journal, which has been moved to the tables, was damaged.
+    // The metadata is correct again, but the journal, which has been moved to the tables, was
+    // damaged.
     await flipFile(database, at, 0x20);
     const error = await rejectsOpen(killed, 'WAL_CORRUPT');
     assert.match(error.message, /lost acknowledged batches \d+ … 91/);

@@ -160,7 +160,10 @@ async function smallDiskGrows(path: string): Promise<void> {
 const enginePath = JSON.stringify(fileURLToPath(new URL('../sqlite.ts', import.meta.url)));
 const runPath = JSON.stringify(fileURLToPath(new URL('../../ports/run.ts', import.meta.url)));
 
-/** A program, given a directory, that opens a store and has `write`, which says how a batch with one entry ended. */
+/**
+ * A program, given a directory, that opens a store and has `write`, which says how a batch with one
+ * entry ended.
+ */
 function programOf(body: string): string {
   return `
     import { sqliteWal } from ${enginePath};
@@ -189,7 +192,8 @@ test('after a failed write the store stays failed, and nothing is retried', asyn
       await wal.close();
       console.log(await outcome(wal.open()));
     `);
-    // Writing beyond the limit of a process is an error that says nothing of room: EFBIG. 1 MiB in units of 512 bytes.
+    // Writing beyond the limit of a process is an error that says nothing of room: EFBIG. 1 MiB in
+    // units of 512 bytes.
     const script = 'ulimit -f 2048 && exec "$0" --input-type=module -e "$1" "$2"';
     const { status, stdout, stderr } = spawnSync(
       'sh',
@@ -275,7 +279,8 @@ test('when a sync behind an answer fails, the next batch is not acknowledged, an
     const opening = traced(t, programOf(end), join(path, 'opening'));
     if (opening === undefined) return;
     const [openingSyncs = 0] = opening.syncCounts;
-    // The batch that makes the journal too long is answered before the journal moves, and the next one is sent at once.
+    // The batch that makes the journal too long is answered before the journal moves, and the next
+    // one is sent at once.
     const body = `
       import { statSync } from 'node:fs';
       const journal = process.argv[1] + '/${journalName}';

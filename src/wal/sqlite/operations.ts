@@ -1,6 +1,7 @@
-// What one batch changes in the tables of the SQLite store, and how the changes reach the worker thread: all bytes in one
-// buffer and all numbers in another one, both of which are transferred. A structured clone would copy the whole buffers
-// of which entries are a part, and transferring these buffers would take them away from every other holder of the entries.
+// What one batch changes in the tables of the SQLite store, and how the changes reach the worker
+// thread: all bytes in one buffer and all numbers in another one, both of which are transferred. A
+// structured clone would copy the whole buffers of which entries are a part, and transferring these
+// buffers would take them away from every other holder of the entries.
 
 import { assert, must } from '../../base/assert.ts';
 import { ByteReader, utf8Bytes, utf8Text } from '../../base/bytes.ts';
@@ -39,7 +40,10 @@ export const operationNames: readonly SqliteOperation[0][] = [
 
 /** Encoded operations. Both arrays have buffers of their own, which can be transferred. */
 export interface PackedOperations {
-  /** For each operation: its position in `operationNames`, then a type and a number for each parameter, then `end`. */
+  /**
+   * For each operation: its position in `operationNames`, then a type and a number for each
+   * parameter, then `end`.
+   */
   readonly numbers: Float64Array<ArrayBuffer>;
   readonly bytes: Uint8Array<ArrayBuffer>;
 }

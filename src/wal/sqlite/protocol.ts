@@ -1,5 +1,5 @@
-// The messages between the SQLite engine and its worker thread. Each request gets one answer, in order. A notice is
-// sent without a request.
+// The messages between the SQLite engine and its worker thread. Each request gets one answer, in
+// order. A notice is sent without a request.
 
 import { type ErrorCode, FreeKommanderError, KommanderError } from '../../base/errors.ts';
 import type { BatchMark } from '../engine/record.ts';

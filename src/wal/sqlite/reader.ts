@@ -1,5 +1,8 @@
-// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. The rows of the runs are listed first, because
-// the table has them in the order in which they were written, for all partitions. Pages have no checksums: rows that a damaged page has lost are detected through the last index of their partition, and by SQLite's own check of its pages.
+// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). This
+// reader exists because the engine refuses to open a store with one damaged record. The rows of the
+// runs are listed first, because the table has them in the order in which they were written, for
+// all partitions. Pages have no checksums: rows that a damaged page has lost are detected through
+// the last index of their partition, and by SQLite's own check of its pages.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -32,7 +35,8 @@ import { blob, databaseName, journalName, schemaVersion } from './store.ts';
 const pageFindingsMax = 100;
 
 /**
- * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ * Opens the closed store in directory `path` for reading. No process may open it for writing
+ * meanwhile.
  *
  * @throws WAL_FAILED the directory cannot be read, or there is no space for a copy of the database
  */
@@ -84,7 +88,9 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
     const place = { partitionId, rowIds: rowIds.get(partitionId) ?? [] };
     yield* logItems(source, place, bounds.get(partitionId));
   }
-  // Unlike `quick_check`, `integrity_check` compares the names of metadata, which have no checksum, with their index. The check reads all pages, so it comes last: a caller that needs only some entries does not have to wait.
+  // Unlike `quick_check`, `integrity_check` compares the names of metadata, which have no checksum,
+  // with their index. The check reads all pages, so it comes last: a caller that needs only some
+  // entries does not have to wait.
   for (const step of stepsOf(source, `PRAGMA integrity_check(${pageFindingsMax})`)) {
     if (step.kind === 'gap') yield lost(step.what);
     else if (step.row.integrity_check !== 'ok') yield lost(String(step.row.integrity_check));
@@ -96,7 +102,10 @@ function lost(what: string, file: string = databaseName): StoreItem {
   return damageItem(what, { file });
 }
 
-/** Whether the tables are those of this program. `none`: the node was killed before it had created them. */
+/**
+ * Whether the tables are those of this program. `none`: the node was killed before it had created
+ * them.
+ */
 function schemaOf(source: SqliteSource): 'known' | 'none' | StoreItem {
   const sql =
     'SELECT user_version AS version, (SELECT count(*) FROM sqlite_schema) AS count FROM pragma_user_version';
@@ -196,7 +205,8 @@ function* logItems(
       lastIndex = Math.max(lastIndex, (item.entries.at(-1) as Entry).index);
       continue;
     }
-    // The next run tells how far a damaged one reaches. For the last run, the row of the partition tells.
+    // The next run tells how far a damaged one reaches. For the last run, the row of the partition
+    // tells.
     const isLast = position === rowIds.length - 1;
     const reach = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
     yield { kind: 'damage', damage: { ...item.damage, lastIndex: reach } };

@@ -1,8 +1,9 @@
-// Checks that SQLite has recovered every acknowledged batch. SQLite recovers its journal up to the first damaged frame
-// and does not say whether that was a torn write at the end, which was never acknowledged, or damage in the middle.
-// Every transaction writes the batch mark to the journal. If a mark there names a later synced batch than the recovered
-// one, acknowledged batches are lost. The journal is searched before anything is written and before the store is
-// closed, because both would change the journal.
+// Checks that SQLite has recovered every acknowledged batch. SQLite recovers its journal up to the
+// first damaged frame and does not say whether that was a torn write at the end, which was never
+// acknowledged, or damage in the middle. Every transaction writes the batch mark to the journal. If
+// a mark there names a later synced batch than the recovered one, acknowledged batches are lost.
+// The journal is searched before anything is written and before the store is closed, because both
+// would change the journal.
 
 import {
   closeSync,
@@ -29,8 +30,8 @@ const chunkBytes = 4_194_304;
 const bytesBeforeIdentity = 24;
 
 /**
- * Checks that the store has recovered everything that its journal proves to have been synced. The journal must still be
- * as `openDatabase` found it.
+ * Checks that the store has recovered everything that its journal proves to have been synced. The
+ * journal must still be as `openDatabase` found it.
  *
  * @throws WAL_CORRUPT, now and at every later open
  */
@@ -56,8 +57,8 @@ export function provenBatch(path: string, identity: string): number {
 }
 
 /**
- * Keeps the journal under a second name, so that the next open finds out too. SQLite does not change the journal before
- * it removes it, so a link is enough and takes no space.
+ * Keeps the journal under a second name, so that the next open finds out too. SQLite does not
+ * change the journal before it removes it, so a link is enough and takes no space.
  */
 async function keepJournal(path: string): Promise<void> {
   const kept = join(path, keptJournalName);
@@ -66,8 +67,8 @@ async function keepJournal(path: string): Promise<void> {
   try {
     linkSync(journal, kept);
   } catch {
-    // Some file systems have no links. A copy gets its final name when it is complete. If the copy fails too, its error says
-    // why.
+    // Some file systems have no links. A copy gets its final name when it is complete. If the copy
+    // fails too, its error says why.
     copyFileSync(journal, `${kept}.draft`);
     await syncFile(`${kept}.draft`);
     renameSync(`${kept}.draft`, kept);

@@ -1,6 +1,7 @@
-// Reads a whole SQLite log store when it is opened. Records and the last run of each partition are checked in full,
-// other runs by their headers (`partition-scan.ts`). SQLite's pages have no checksums, so a damaged page may lose rows
-// silently: the rows are therefore compared with each other, and SQLite checks the structure of its pages.
+// Reads a whole SQLite log store when it is opened. Records and the last run of each partition are
+// checked in full, other runs by their headers (`partition-scan.ts`). SQLite's pages have no
+// checksums, so a damaged page may lose rows silently: the rows are therefore compared with each
+// other, and SQLite checks the structure of its pages.
 
 import { errorCodeOf } from '../../base/thrown.ts';
 import { decodeRun } from '../../ports/run.ts';
@@ -48,7 +49,8 @@ const runsInOrder = 'SELECT id, partition_id, first_index, run FROM runs ORDER B
 /**
  * Reads the store.
  *
- * @throws WAL_CORRUPT a record is damaged, a run is missing or in the wrong place, or SQLite finds its file damaged
+ * @throws WAL_CORRUPT a record is damaged, a run is missing or in the wrong place, or SQLite finds
+ *   its file damaged
  */
 export function scanSqlite(store: SqliteStore): ScannedSqliteStore {
   try {
@@ -152,7 +154,9 @@ function scannedPartition({
 }
 
 /**
- * Checks the last run in full. Elections compare the terms of last entries. If the header of the last run is damaged, only the checksum reveals the damage, because there is no later run to compare with.
+ * Checks the last run in full. Elections compare the terms of last entries. If the header of the
+ * last run is damaged, only the checksum reveals the damage, because there is no later run to
+ * compare with.
  */
 function checkLastRun(
   { stored, runs }: IndexedPartition<'rowId'>,
@@ -183,7 +187,10 @@ function owner(
   return found;
 }
 
-/** SQLite's check also compares the names of metadata and the partition ids, which have no checksum, with their indexes. */
+/**
+ * SQLite's check also compares the names of metadata and the partition ids, which have no checksum,
+ * with their indexes.
+ */
 function checkPages(rows: Iterable<SqliteRow>): void {
   for (const { integrity_check: finding } of rows) {
     if (finding !== 'ok') throw corrupt(String(finding), { file: databaseName });

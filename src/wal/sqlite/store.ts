@@ -1,6 +1,7 @@
-// The SQLite database of a log store, as used by the worker thread: its tables, and the few operations that the engine
-// needs. One batch is one transaction. This file decides what is synced when, and when the journal (`-wal`) is moved to
-// the tables. `sqlite.ts` decides which rows a batch changes.
+// The SQLite database of a log store, as used by the worker thread: its tables, and the few
+// operations that the engine needs. One batch is one transaction. This file decides what is synced
+// when, and when the journal (`-wal`) is moved to the tables. `sqlite.ts` decides which rows a
+// batch changes.
 
 import { closeSync, openSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,8 +22,9 @@ export const journalName: string = `${databaseName}-wal`;
 export const schemaVersion = 1;
 
 /**
- * When the journal is longer than this, it is moved to the tables. The journal can exceed the limit by one batch. After the move it starts
- * again at the beginning of its file, which keeps its size: a disk syncs overwritten blocks faster than a growing file.
+ * When the journal is longer than this, it is moved to the tables. The journal can exceed the limit
+ * by one batch. After the move it starts again at the beginning of its file, which keeps its size:
+ * a disk syncs overwritten blocks faster than a growing file.
  */
 export const journalBytesMax = 16_777_216;
 
@@ -59,8 +61,8 @@ export interface SqliteStore {
 type Statements = Readonly<Record<SqliteOperation[0] | 'selectRun', StatementSync>>;
 
 /**
- * Opens the database in directory `path`, or creates it. Nothing that was recovered is written anywhere yet: the
- * journal is unchanged.
+ * Opens the database in directory `path`, or creates it. Nothing that was recovered is written
+ * anywhere yet: the journal is unchanged.
  *
  * @throws WAL_LOCKED, WAL_CORRUPT, WAL_FAILED, DISK_FULL
  */
@@ -70,7 +72,8 @@ export async function openDatabase(path: string): Promise<SqliteStore> {
   const database = sqliteCall(path, () => new DatabaseSync(join(path, databaseName)));
   try {
     return sqliteCall(path, () => {
-      // This statement must come first: the lock is then kept until the database is closed, and no shared memory is needed.
+      // This statement must come first: the lock is then kept until the database is closed, and no
+      // shared memory is needed.
       database.exec('PRAGMA locking_mode = EXCLUSIVE');
       const { journal_mode: mode } = database.prepare('PRAGMA journal_mode = WAL').get() ?? {};
       assert(mode === 'wal', 'SQLite uses a write-ahead log');
@@ -142,7 +145,9 @@ export function checkpoint(store: SqliteStore): void {
     const result = database.prepare('PRAGMA wal_checkpoint(RESTART)').get() ?? {};
     assert(result.busy === 0, 'nobody else has the store open');
     assert(result.log === result.checkpointed, 'the whole journal is moved');
-    // The first transaction of a journal also syncs its header. No batch should have to wait for that sync, so a transaction is made now. The transaction has to change something, because SQLite does not write unchanged rows.
+    // The first transaction of a journal also syncs its header. No batch should have to wait for
+    // that sync, so a transaction is made now. The transaction has to change something, because
+    // SQLite does not write unchanged rows.
     setSynchronous(store, false);
     database.exec(`PRAGMA user_version = ${schemaVersion}`);
   });
@@ -199,9 +204,9 @@ const writeErrorCode = 778;
 const probeBytes = 65_536;
 
 /**
- * Whether a write failed because a quota is used up. SQLite recognises a full disk, but reports `EDQUOT` like any other
- * failed write and without the system's error code. So this function tries a small write of its own, which then fails
- * with that code.
+ * Whether a write failed because a quota is used up. SQLite recognises a full disk, but reports
+ * `EDQUOT` like any other failed write and without the system's error code. So this function tries
+ * a small write of its own, which then fails with that code.
  */
 function isOverQuota(path: string, cause: unknown): boolean {
   if (sqliteCodeOf(cause) !== writeErrorCode) return false;
@@ -278,7 +283,10 @@ function withoutRoom(path: string, cause: unknown): KommanderError {
   );
 }
 
-/** Whether a read fails in this way only if the database is damaged, provided that the statement is correct. */
+/**
+ * Whether a read fails in this way only if the database is damaged, provided that the statement is
+ * correct.
+ */
 export function isDamagedDatabase(cause: unknown): boolean {
   const { error, corrupt: torn, tooBig, notDatabase } = ResultCode;
   const code = resultCodeOf(cause);
@@ -290,7 +298,10 @@ function resultCodeOf(cause: unknown): number | undefined {
   return code === undefined ? undefined : code & 0xff;
 }
 
-/** SQLite takes an empty database for a new one and removes its journal. A new database has no journal. */
+/**
+ * SQLite takes an empty database for a new one and removes its journal. A new database has no
+ * journal.
+ */
 function checkFiles(path: string): void {
   const databaseBytes = byteLengthOf(join(path, databaseName));
   if (databaseBytes === 0 && byteLengthOf(join(path, journalName)) > 0)
@@ -361,7 +372,8 @@ function payloadBytesAtLeast(run: Uint8Array): number {
 
 function setSynchronous(store: SqliteStore, isSynchronous: boolean): void {
   if (store.isSynchronous === isSynchronous) return;
-  // NORMAL only syncs what keeps the files consistent: the journal before it is moved to the tables.
+  // NORMAL only syncs what keeps the files consistent: the journal before it is moved to the
+  // tables.
   store.database.exec(`PRAGMA synchronous = ${isSynchronous ? 'FULL' : 'NORMAL'}`);
   store.isSynchronous = isSynchronous;
 }

@@ -1,6 +1,6 @@
-// The worker thread of one SQLite log store. It is needed because `node:sqlite` blocks its thread during a sync.
-// Requests are handled one by one. A checkpoint runs after the write that made it necessary was answered, and the next
-// request waits for it.
+// The worker thread of one SQLite log store. It is needed because `node:sqlite` blocks its thread
+// during a sync. Requests are handled one by one. A checkpoint runs after the write that made it
+// necessary was answered, and the next request waits for it.
 
 import { parentPort } from 'node:worker_threads';
 import { must, unreachable } from '../../base/assert.ts';
@@ -29,8 +29,8 @@ import {
 const port = must(parentPort ?? undefined, 'this file is the program of a worker thread');
 let store: SqliteStore | undefined;
 /**
- * Why the store can no longer be written. Later requests fail, even if they were sent before the engine learned of the
- * failure.
+ * Why the store can no longer be written. Later requests fail, even if they were sent before the
+ * engine learned of the failure.
  */
 let failure: PlainError | undefined;
 /** The last request. The next one waits for it, because opening a store is asynchronous. */
@@ -80,10 +80,12 @@ async function open(path: string): Promise<OpenedSqliteStore> {
   const made = await openDatabase(path);
   try {
     const mark = readBatchMark(made);
-    // This check must come first: if any other check fails, the store is closed, and SQLite removes the journal.
+    // This check must come first: if any other check fails, the store is closed, and SQLite removes
+    // the journal.
     await checkNothingLost(path, mark);
     const scanned = scanSqlite(made);
-    // A killed process may have left unsynced data. From now on that data must survive a power loss.
+    // A killed process may have left unsynced data. From now on that data must survive a power
+    // loss.
     checkpoint(made);
     store = made;
     return { ...scanned, mark };
@@ -101,7 +103,8 @@ function relieveJournal(): void {
   try {
     if (store !== undefined && isCheckpointDue(store)) checkpoint(store);
   } catch (error) {
-    // If there is no space, the checkpoint is tried again before the next batch, which is refused if that attempt fails too.
+    // If there is no space, the checkpoint is tried again before the next batch, which is refused
+    // if that attempt fails too.
     if (isKommanderError(error, 'DISK_FULL')) return;
     failure = plainError(error);
     send({ notice: failure });

@@ -63,7 +63,10 @@ export class Machines {
     this.#events = events;
   }
 
-  /** Creates the machine when either thread first needs it. @throws INVALID_OPTION, and what the option `stateMachine` throws */
+  /**
+   * Creates the machine when either thread first needs it.
+   * @throws INVALID_OPTION, and what the option `stateMachine` throws
+   */
   replica(id: PartitionId): Replica {
     let replica = this.#replicas.get(id);
     if (replica === undefined) {

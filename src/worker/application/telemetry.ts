@@ -1,4 +1,5 @@
-// OpenTelemetry stays in the application's thread, where its providers and the caller's context are.
+// OpenTelemetry stays in the application's thread, where its providers and the caller's context
+// are.
 
 import { followProvidersWith, leaveProviders } from '../../node/services/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';

@@ -1,4 +1,5 @@
-// The node's thread as the application sees it: its start and end, and the calls that it takes meanwhile.
+// The node's thread as the application sees it: its start and end, and the calls that it takes
+// meanwhile.
 
 import { Worker } from 'node:worker_threads';
 import {
@@ -63,7 +64,8 @@ export class Thread {
         name: `kommander ${given.nodeId}`,
         workerData,
         transferList: [end.port, end.syncPort],
-        // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
+        // Some flags of this process, such as `--input-type`, would prevent the worker from
+        // starting.
         execArgv: [],
       });
     } catch (cause) {

@@ -12,7 +12,9 @@ import type { Thread } from './thread.ts';
 export class View {
   /** Taken when the node was opened, and again when it is closed. */
   picture: Picture;
-  /** Set only between two turns, so a call is routed by the same map as the `partitionOf` before it. */
+  /**
+   * Set only between two turns, so a call is routed by the same map as the `partitionOf` before it.
+   */
   isMapStale = true;
   readonly #thread: Thread;
   readonly #leaders = new Map<PartitionId, NodeId>();

@@ -53,7 +53,10 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
 
 function methodsOf(parts: Parts): Methods {
   const { channel, host, node, standIns } = parts;
-  /** The node would count the call as routed by its own map, which may be newer than the application's. */
+  /**
+   * The node would count the call as routed by its own map, which may be newer than the
+   * application's.
+   */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
     if (routedVersion(host.replicas, partitionId) !== rangeVersion)
       throw partitionMoved(partitionId);

@@ -88,7 +88,10 @@ export class StandIns {
     this.#shapes.set(id, await this.#channel.call('shapeOf', id));
   }
 
-  /** The node for clients of the network. A stand-in cannot answer `accepts` at once, so the real machine is asked here. */
+  /**
+   * The node for clients of the network. A stand-in cannot answer `accepts` at once, so the real
+   * machine is asked here.
+   */
   screened(node: KommanderNode): KommanderNode {
     this.#hasPeers = true;
     const replicate = async (

@@ -1,5 +1,5 @@
-// The program of a node's thread. It opens an ordinary node, whose state machines, discovery, listeners and logger are stand-ins
-// for those of the application.
+// The program of a node's thread. It opens an ordinary node, whose state machines, discovery,
+// listeners and logger are stand-ins for those of the application.
 
 import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';

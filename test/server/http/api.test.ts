@@ -1,4 +1,5 @@
-// The HTTP API's contract against a node without consensus: every row of its table, every status, every bound.
+// The HTTP API's contract against a node without consensus: every row of its table, every status,
+// every bound.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

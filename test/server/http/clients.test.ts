@@ -1,4 +1,5 @@
-// What the HTTP API offers to clients that retry, follow leaders, share a server or run in browsers.
+// What the HTTP API offers to clients that retry, follow leaders, share a server or run in
+// browsers.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -18,7 +18,8 @@ test('conditional requests', async (t) => {
   const url = `${server}/v1/kv/k`;
 
   await t.test('each method does what its conditions allow, and nothing else', async () => {
-    // TAG is that of the key. The statuses are for GET, PUT and DELETE, and then for PUT of a missing key.
+    // TAG is that of the key. The statuses are for GET, PUT and DELETE, and then for PUT of a
+    // missing key.
     for (const [ifMatch, ifNoneMatch, expected] of [
       ['TAG', undefined, [200, 200, 200, 412]],
       ['"1000", ,"a,b",TAG , "1001"', undefined, [200, 200, 200, 412]],

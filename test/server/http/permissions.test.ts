@@ -1,4 +1,5 @@
-// What a caller may do once it is let in: pages of other sites nothing, and read-only tokens only look.
+// What a caller may do once it is let in: pages of other sites nothing, and read-only tokens only
+// look.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -23,7 +24,9 @@ async function open(t: TestContext, options: Partial<HttpApiOptions> = {}) {
   return { endpoint: api.endpoint, calls: service.calls };
 }
 
-/** The status, or the reason of a denial. Not by `fetch`, which sets some of these headers itself. */
+/**
+ * The status, or the reason of a denial. Not by `fetch`, which sets some of these headers itself.
+ */
 async function ask(endpoint: string, line: string, headers: Record<string, string>) {
   const [method, path] = line.split(' ');
   const sent = request(`http://${endpoint}${path}`, { method, headers, agent: false });

@@ -1,4 +1,5 @@
-// Who may ask the HTTP API: nobody without a token where one is asked for, and nobody from outside where none is.
+// Who may ask the HTTP API: nobody without a token where one is asked for, and nobody from outside
+// where none is.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

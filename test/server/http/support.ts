@@ -1,4 +1,5 @@
-// What tests of the HTTP API share: a server, the shape of its errors, and a client that sends bytes as they are.
+// What tests of the HTTP API share: a server, the shape of its errors, and a client that sends
+// bytes as they are.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -40,7 +41,9 @@ export interface ErrorJson {
   readonly details: Record<string, unknown>;
 }
 
-/** Checks that a response is the JSON error of `code` with everything that the contract promises. */
+/**
+ * Checks that a response is the JSON error of `code` with everything that the contract promises.
+ */
 export async function assertError(
   response: Response,
   status: number,

@@ -95,7 +95,8 @@ const operations = [write, write, write, write, write, write, stainAny, rebuildA
 
 function stainable(story: Story, machine: KeyValueMachine, nodeId: NodeId): Stainable {
   const { run, stains } = story;
-  // A machine's own store may lose a restore with the power, and a merge may bring an old stain back.
+  // A machine's own store may lose a restore with the power, and a merge may bring an old stain
+  // back.
   const isLasting = run.settings.machines === 'inMemory' && !run.settings.hasRanges;
   return {
     ...machine,

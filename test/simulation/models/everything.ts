@@ -1,5 +1,6 @@
-// Sessions, tickets, feeds and one of the recipes in one run, each with the rules of its own model, and the rules of progress
-// during a fault (`progress/`). The recipes cannot be split, so they have two partitions that own none of the keys in use.
+// Sessions, tickets, feeds and one of the recipes in one run, each with the rules of its own model,
+// and the rules of progress during a fault (`progress/`). The recipes cannot be split, so they have
+// two partitions that own none of the keys in use.
 
 import { assert, must } from '../../../src/base/assert.ts';
 import { evenRanges, partitionOfKey } from '../../../src/cluster/hash-ranges.ts';

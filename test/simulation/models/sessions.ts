@@ -1,5 +1,6 @@
-// Writes with `retry` and with idempotency keys, among plain ones. Clients repeat keyed writes on other nodes: at once, much
-// later, after their successors, and with other data. Sessions are so few and short that they run out and expire.
+// Writes with `retry` and with idempotency keys, among plain ones. Clients repeat keyed writes on
+// other nodes: at once, much later, after their successors, and with other data. Sessions are so
+// few and short that they run out and expire.
 
 import type { ErrorCode } from '../../../src/base/errors.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';

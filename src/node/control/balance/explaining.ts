@@ -1,5 +1,5 @@
-// Tells what the balancer sees, has done and would do next. The leader of partition 0 answers from a new survey, and
-// changes nothing.
+// Tells what the balancer sees, has done and would do next. The leader of partition 0 answers from
+// a new survey, and changes nothing.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';

@@ -1,5 +1,6 @@
-// Makes one move of the balancer. A replica moves as in any change of the members: the new one catches up as a learner,
-// and the old one stays until the new one votes. A move ends as soon as the facts for which it was planned no longer hold.
+// Makes one move of the balancer. A replica moves as in any change of the members: the new one
+// catches up as a learner, and the old one stays until the new one votes. A move ends as soon as
+// the facts for which it was planned no longer hold.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -25,7 +26,10 @@ import { changePartitions } from '../members/partition-steps.ts';
 import { backgroundOperation, isCallable, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** A text that changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
+/**
+ * A text that changes with the leadership of partition 0, and with the nodes and their roles.
+ * @throws NOT_LEADER
+ */
 export function premisesOf(control: Control): string {
   const { currentTerm, confIndex } = ledPartition(control.replicas, 0).raft;
   return `${currentTerm} ${confIndex} ${control.cluster.roster.version}`;

@@ -1,5 +1,6 @@
-// Places replicas for a caller on any node: those of a new partition, and those that replace the replicas of a node that
-// goes. Placing does not need the balancer, so it also works while the balancer is paused.
+// Places replicas for a caller on any node: those of a new partition, and those that replace the
+// replicas of a node that goes. Placing does not need the balancer, so it also works while the
+// balancer is paused.
 
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
@@ -67,7 +68,10 @@ async function findNodes(operation: Operation): Promise<Nodes> {
   return { nodes: placedNodes(control, reports, system), votes };
 }
 
-/** The nodes of the cluster. @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER */
+/**
+ * The nodes of the cluster.
+ * @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER
+ */
 export async function nodesFor(
   operation: Operation,
   partitionId: PartitionId,
@@ -116,7 +120,9 @@ export async function firstReplicas(
 }
 
 /**
- * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. A node that is not in partition 0 yet will find the new partition by itself. @throws as `changePartitions`
+ * Gives a partition that was just created to the nodes that have joined or got their vote since
+ * `firstReplicas`. A node that is not in partition 0 yet will find the new partition by itself.
+ * @throws as `changePartitions`
  */
 export async function addLatecomers(operation: Operation, partitionId: PartitionId): Promise<void> {
   const { control } = operation;
@@ -153,7 +159,8 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   const { nodes, votes } = await findNodes(operation);
   const { raft } = systemPartition(control);
   const firstVoters = nodesOf(control.peers, raft.confState.voters);
-  // Another caller may take a node's vote meanwhile. If this node does not see that in time, `changePlaced` corrects the choice.
+  // Another caller may take a node's vote meanwhile. If this node does not see that in time,
+  // `changePlaced` corrects the choice.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     firstVoters.includes(nodeId) &&
@@ -206,8 +213,10 @@ function checkVoterRemains(
 }
 
 /**
- * Makes the steps to a goal for all partitions, then replaces the substitutes that another operation has demoted meanwhile. The other operation changes partition 0 first. So either its demotions show here afterwards, or it finds the new votes of the substitutes by itself. Every round names
- * more nodes, so there is at most one per node.
+ * Makes the steps to a goal for all partitions, then replaces the substitutes that another
+ * operation has demoted meanwhile. The other operation changes partition 0 first. So either its
+ * demotions show here afterwards, or it finds the new votes of the substitutes by itself. Every
+ * round names more nodes, so there is at most one per node.
  *
  * @throws as `changePartitions`
  */
@@ -232,7 +241,10 @@ export async function changePlaced(
   return joinedSteps(rounds);
 }
 
-/** Nodes may fail or begin to leave during a long operation. A joining node that the operation names counts as healthy, because the operation waits for it. */
+/**
+ * Nodes may fail or begin to leave during a long operation. A joining node that the operation names
+ * counts as healthy, because the operation waits for it.
+ */
 function asOfNow(control: Control, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
   const { nodeId, state } = node;
   const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';

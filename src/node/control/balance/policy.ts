@@ -1,12 +1,16 @@
-// Decides whether the cluster is balanced at all, and brings the options of the nodes into the partition map. A cluster
-// that asks for nothing commits nothing, so that earlier releases can still read its data.
+// Decides whether the cluster is balanced at all, and brings the options of the nodes into the
+// partition map. A cluster that asks for nothing commits nothing, so that earlier releases can
+// still read its data.
 
 import type { PartitionMap, Policy, Site } from '../../../cluster/partition-map.ts';
 import { commitMap } from '../map/committing.ts';
 import { leadsSystem, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** The policy of the map, completed by the options of this node. `isBalancing` is undefined if nothing asks for it. */
+/**
+ * The policy of the map, completed by the options of this node. `isBalancing` is undefined if
+ * nothing asks for it.
+ */
 export function policyOf({ settings, cluster: { map } }: Control): Policy {
   const replicationFactor =
     map.policy.replicationFactor ?? (settings.replicationFactor || undefined);
@@ -39,7 +43,11 @@ function isSamePolicy(one: Policy, other: Policy): boolean {
   return one.replicationFactor === other.replicationFactor && one.isBalancing === other.isBalancing;
 }
 
-/** Commits zones and labels that have changed, so that the balancer knows them while their nodes are down. @throws as `commitMap` */
+/**
+ * Commits zones and labels that have changed, so that the balancer knows them while their nodes are
+ * down.
+ * @throws as `commitMap`
+ */
 export async function commitSites(
   { control, limits }: Operation,
   nodes: readonly Site[],

@@ -1,5 +1,5 @@
-// Asks all nodes where they are, how they are doing and what they lead. An answer only reads counters, so it wakes no
-// partition.
+// Asks all nodes where they are, how they are doing and what they lead. An answer only reads
+// counters, so it wakes no partition.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -150,7 +150,11 @@ export async function collectReports(
   return reports;
 }
 
-/** The members of the cluster. For a member that has not answered, the map has the zone and the labels. @param system the members of partition 0 */
+/**
+ * The members of the cluster. For a member that has not answered, the map has the zone and the
+ * labels.
+ * @param system the members of partition 0
+ */
 export function placedNodes(
   control: Control,
   reports: Reports,

@@ -1,5 +1,6 @@
-// The rounds of the balancer: the leader of partition 0 surveys the cluster, plans a few moves, and makes them one after
-// the other (docs/internals/cluster.md#the-balancer). Times are in election timeouts.
+// The rounds of the balancer: the leader of partition 0 surveys the cluster, plans a few moves, and
+// makes them one after the other (docs/internals/cluster.md#the-balancer). Times are in election
+// timeouts.
 
 import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
@@ -47,7 +48,8 @@ export async function runRound(control: Control): Promise<void> {
     const level = isKommanderError(error) ? 'info' : 'error';
     control.observe({ level, name: 'balance-waits', fields: { reason } });
   } finally {
-    // A survey takes time for each partition. The longer rest keeps its share of the processor the same for any number of partitions.
+    // A survey takes time for each partition. The longer rest keeps its share of the processor the
+    // same for any number of partitions.
     const idleElections = 2 + control.cluster.map.entries.size / 500;
     balance.dueAt = nowElections(control) + (hasMoves ? idleElections / 8 : idleElections);
     balance.isRunning = false;

@@ -1,5 +1,5 @@
-// Makes the layout of the cluster from the nodes' reports, on the leader of partition 0, and keeps what takes several
-// reports to see: the load of partitions, and which nodes are slow or lost.
+// Makes the layout of the cluster from the nodes' reports, on the leader of partition 0, and keeps
+// what takes several reports to see: the load of partitions, and which nodes are slow or lost.
 
 import type { Layout, LedPartition } from '../../../cluster/balance-layout.ts';
 import {
@@ -23,7 +23,10 @@ import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, nowElections, placedNodes, type Reports } from './reports.ts';
 
-/** Election timeouts without an answer after which a node's replicas go to others. A restart should take less. */
+/**
+ * Election timeouts without an answer after which a node's replicas go to others. A restart should
+ * take less.
+ */
 export const lostElections = 300;
 /** The shortest samples, in election timeouts. */
 export const sampleElectionsMin = { partition: 0.5, node: 2 } as const;

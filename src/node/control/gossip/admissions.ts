@@ -1,4 +1,5 @@
-// Keeps the data directory and the replica id with which each member takes part, this node included.
+// Keeps the data directory and the replica id with which each member takes part, this node
+// included.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
@@ -15,8 +16,9 @@ import type { Control } from '../state/context.ts';
 import { tellPeers } from './sending.ts';
 
 /**
- * Records that a member was admitted with a directory and a replica id, by the genesis, by a readmission applied
- * here, or according to a peer. An admission that is older than the known one is ignored.
+ * Records that a member was admitted with a directory and a replica id, by the genesis, by a
+ * readmission applied here, or according to a peer. An admission that is older than the known one
+ * is ignored.
  */
 export function noteAdmission(control: Control, acceptance: GenesisAcceptance): void {
   const { genesis } = control.cluster;
@@ -25,8 +27,8 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
   if (former === undefined || replicaId < former) return;
   const isSelf = nodeId === control.settings.nodeId;
   if (replicaId === former) {
-    // While the cluster forms, the list of a peer that has all acceptances is correct. `isOwn` checks this node's own
-    // nonce.
+    // While the cluster forms, the list of a peer that has all acceptances is correct. `isOwn`
+    // checks this node's own nonce.
     if (!genesis.isComplete && !isSelf) genesis.admissions.set(nodeId, { nonce, replicaId });
     return;
   }
@@ -45,8 +47,9 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
 }
 
 /**
- * Whether a member has another directory than that of its last admission. What such a member says about others does not count: a
- * lone first member that is started on an empty disk forms a cluster with the same id and another history.
+ * Whether a member has another directory than that of its last admission. What such a member says
+ * about others does not count: a lone first member that is started on an empty disk forms a cluster
+ * with the same id and another history.
  */
 export function isOtherDirectory(
   { cluster: { genesis } }: Control,
@@ -59,7 +62,8 @@ export function isOtherDirectory(
 
 /** Stores the admissions and the roster with the next write. */
 export function storeMembers(control: Control): void {
-  // A node that is not admitted may still be restarted with another record, to which this roster would not belong.
+  // A node that is not admitted may still be restarted with another record, to which this roster
+  // would not belong.
   if (!control.cluster.genesis.isComplete && control.cluster.roster.version > 0) return;
   for (const [key, value] of membersMetadata(control.cluster))
     storeMeta(control.replicas, key, value);
@@ -67,7 +71,8 @@ export function storeMembers(control: Control): void {
 }
 
 /**
- * Starts to take part in the groups, once all first members have accepted or this node was readmitted.
+ * Starts to take part in the groups, once all first members have accepted or this node was
+ * readmitted.
  */
 export function takePart(control: Control): void {
   control.cluster.genesis.isComplete = true;
@@ -86,8 +91,8 @@ export function takePart(control: Control): void {
 }
 
 /**
- * The cluster knows this node by another directory. With an empty directory, the node waits for its readmission;
- * otherwise it fails.
+ * The cluster knows this node by another directory. With an empty directory, the node waits for its
+ * readmission; otherwise it fails.
  */
 export function rejectDirectory(control: Control, peer: NodeId | undefined): void {
   const { nodeId } = control.settings;

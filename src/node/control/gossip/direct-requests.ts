@@ -1,5 +1,6 @@
-// The direct requests: what nodes ask each other outside of a cluster's connections (`Transport.ask`), and their encoding. Every answer is the
-// whole state of the node that gives it, and every request may be repeated.
+// The direct requests: what nodes ask each other outside of a cluster's connections
+// (`Transport.ask`), and their encoding. Every answer is the whole state of the node that gives it,
+// and every request may be repeated.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { record, text as textCodec, whole } from '../../../base/codec.ts';
@@ -30,7 +31,10 @@ export interface JoinRequest {
 }
 
 export type DirectRequest =
-  /** Asks only for the answer. The caller adds its endpoint, so that a node without a cluster can ask back. */
+  /**
+   * Asks only for the answer. The caller adds its endpoint, so that a node without a cluster can
+   * ask back.
+   */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
   | JoinRequest
   /** The steps by which new nodes agree on a genesis record (`cluster/acceptor.ts`). */
@@ -130,7 +134,10 @@ export function encodeRequest(request: DirectRequest): Uint8Array {
   return writer.finish();
 }
 
-/** Bytes after the known fields are ignored, so that later releases can add some. @throws MalformedBytesError */
+/**
+ * Bytes after the known fields are ignored, so that later releases can add some.
+ * @throws MalformedBytesError
+ */
 export function decodeRequest(bytes: Uint8Array): DirectRequest {
   const reader = readerOf(bytes);
   const kind = reader.choice(requestKinds);

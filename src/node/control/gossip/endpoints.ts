@@ -1,5 +1,6 @@
-// Where this node is reached, and the endpoints of peers that come from the options, the roster and discovery. What the peers
-// announce themselves is in `peers/addresses.ts`. The roster alone decides which nodes are peers.
+// Where this node is reached, and the endpoints of peers that come from the options, the roster and
+// discovery. What the peers announce themselves is in `peers/addresses.ts`. The roster alone
+// decides which nodes are peers.
 
 import { isWildcardEndpoint } from '../../../base/endpoint.ts';
 import { memberNamed, type Roster, withEndpoint } from '../../../cluster/roster.ts';
@@ -12,8 +13,8 @@ import type { Control } from '../state/context.ts';
  * Connects to the members whose endpoints are known, once the transport is open.
  *
  * @param own where this node is reached
- * @param given endpoints from this node's options; they override those in the roster, since members may have
- * moved
+ * @param given endpoints from this node's options; they override those in the roster, since members
+ *   may have moved
  * @throws INVALID_OPTION an endpoint is malformed
  */
 export function connectMembers(
@@ -32,7 +33,10 @@ export function connectMembers(
   }
 }
 
-/** Whether this is the member's first endpoint, and the member has committed another one since. Lists in the options are rarely updated. */
+/**
+ * Whether this is the member's first endpoint, and the member has committed another one since.
+ * Lists in the options are rarely updated.
+ */
 function isOutdated(
   { cluster: { genesis, roster } }: Control,
   nodeId: NodeId,
@@ -51,9 +55,9 @@ export function connectMissing(control: Control): void {
 }
 
 /**
- * Handles a report of discovery, which always lists all nodes that it knows. Only changes since the last report
- * count: an unchanged entry must not override what a member has announced about itself since. Nodes that are not
- * members are ignored. A node missing from the report keeps its endpoint.
+ * Handles a report of discovery, which always lists all nodes that it knows. Only changes since the
+ * last report count: an unchanged entry must not override what a member has announced about itself
+ * since. Nodes that are not members are ignored. A node missing from the report keeps its endpoint.
  */
 export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[]): void {
   if (control.node.state === 'closed' || control.node.state === 'failed') return;
@@ -76,7 +80,10 @@ export function ownEndpoint(control: Control): Endpoint | undefined {
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
 }
 
-/** This node's endpoint in the list of members or in discovery. One of the two may still have the endpoint that the cluster was formed with. */
+/**
+ * This node's endpoint in the list of members or in discovery. One of the two may still have the
+ * endpoint that the cluster was formed with.
+ */
 function listedEndpoint({
   settings,
   gossip: { discovered },

@@ -1,6 +1,7 @@
-// Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call a removed node, nor one
-// whose address they do not know. A node that was down learns by these lookups that it was removed, or where the others are
-// now, also from a discovery that finds only addresses. A new node that knows no member hears of one when it is asked.
+// Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call
+// a removed node, nor one whose address they do not know. A node that was down learns by these
+// lookups that it was removed, or where the others are now, also from a discovery that finds only
+// addresses. A new node that knows no member hears of one when it is asked.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
@@ -16,10 +17,16 @@ import { hearRoster } from './roster.ts';
 
 /** Endpoints that are asked at a time. The next call continues with the others. */
 const lookupsMax = 3;
-/** Election timeouts between the lookups of a node that misses nothing. It must be even, for `lookAround` to see it. */
+/**
+ * Election timeouts between the lookups of a node that misses nothing. It must be even, for
+ * `lookAround` to see it.
+ */
 const idleElections = 20;
 
-/** Asks a few endpoints, if this node misses a leader or a member. Called every two election timeouts. */
+/**
+ * Asks a few endpoints, if this node misses a leader or a member. Called every two election
+ * timeouts.
+ */
 export function lookAround(control: Control): void {
   const endpoints = worthAsking(control);
   for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
@@ -28,7 +35,10 @@ export function lookAround(control: Control): void {
   }
 }
 
-/** Asks missing members at the endpoints that another node has named. Any node may know them, also one that waits to join. */
+/**
+ * Asks missing members at the endpoints that another node has named. Any node may know them, also
+ * one that waits to join.
+ */
 function followHints(control: Control, { endpoints }: Heard): void {
   const hints = [...endpoints].filter(([nodeId, endpoint]) => {
     const peer = control.peers.table.get(nodeId);
@@ -59,14 +69,18 @@ function worthAsking(control: Control): Endpoint[] {
   return [...endpoints].filter((endpoint) => endpoint !== own);
 }
 
-/** Asks the first endpoints of the option `join`: they may belong to another cluster than the data directory does. */
+/**
+ * Asks the first endpoints of the option `join`: they may belong to another cluster than the data
+ * directory does.
+ */
 export function checkJoinOption(control: Control): void {
   for (const endpoint of control.settings.join?.slice(0, lookupsMax) ?? []) {
     lookUp(control, endpoint, (other) => {
       if (!isFormed(other) || other.genesis.recordHash === control.cluster.genesis.recordHash)
         return;
       const error = otherCluster(control, other);
-      // The address may have passed to another cluster since this node joined, which must not stop a working cluster.
+      // The address may have passed to another cluster since this node joined, which must not stop
+      // a working cluster.
       if (control.peers.replicaIds.size === 1) control.failNode(error);
       else control.observe({ level: 'error', name: 'join-ignored', fields: { error } });
     });
@@ -83,7 +97,8 @@ export function lookUp(
     .then((answer) => {
       const isOver = ['closing', 'closed', 'failed'].includes(control.node.state);
       if (isOver || isKommanderError(answer)) return;
-      // The cluster was recovered without this node. With other old nodes that come back, this node could take writes beside it.
+      // The cluster was recovered without this node. With other old nodes that come back, this node
+      // could take writes beside it.
       const oldId = clusterIdOf(control.cluster.genesis);
       if (answer.kind === 'member' && hasReplaced(answer.genesis, control.cluster))
         return control.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));

@@ -1,5 +1,5 @@
-// The genesis record on disk, and small parts without a test file of their own: the state of partition 0, payloads,
-// events and numbers in the store's metadata.
+// The genesis record on disk, and small parts without a test file of their own: the state of
+// partition 0, payloads, events and numbers in the store's metadata.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

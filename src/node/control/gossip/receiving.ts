@@ -1,7 +1,8 @@
-// Takes the gossip of a peer (`sending.ts`). The gossip forms a cluster of listed members: every first member durably accepts
-// the same genesis record, and the Raft groups start once all have accepted. Each acceptance contains a nonce, drawn when a
-// node starts with an empty directory. A node that has lost its disk returns with a new nonce, so its peers recognize it and
-// ignore it (hazards 12 and 52) until an operator readmits it as a new replica (`members/readmission.ts`).
+// Takes the gossip of a peer (`sending.ts`). The gossip forms a cluster of listed members: every
+// first member durably accepts the same genesis record, and the Raft groups start once all have
+// accepted. Each acceptance contains a nonce, drawn when a node starts with an empty directory. A
+// node that has lost its disk returns with a new nonce, so its peers recognize it and ignore it
+// (hazards 12 and 52) until an operator readmits it as a new replica (`members/readmission.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -33,7 +34,8 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
   const peer = hearMember(control, presented, item);
   if (peer === undefined || !isCurrent(control, peer, presented.nonce, item.starts ?? [])) return;
-  // The addresses come first: after `item.endpoint`, a move of the sender would no longer look like news.
+  // The addresses come first: after `item.endpoint`, a move of the sender would no longer look like
+  // news.
   const moves = item.addresses?.filter((address) => noteAddress(control.peers, address, from));
   if (moves?.length) tellPeers(control);
   if (item.endpoint !== undefined) noteEndpoint(control.peers, from, item.endpoint);
@@ -58,7 +60,10 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   takePart(control);
 }
 
-/** Takes the sender's roster, which may be the first to name it. @returns the sender, if both nodes are members */
+/**
+ * Takes the sender's roster, which may be the first to name it.
+ * @returns the sender, if both nodes are members
+ */
 function hearMember(
   control: Control,
   sender: GenesisAcceptance,
@@ -79,7 +84,10 @@ function hearMember(
   return peer;
 }
 
-/** Whether neither this node nor the peer has an older copy of its directory. A node with an older copy takes no part. */
+/**
+ * Whether neither this node nor the peer has an older copy of its directory. A node with an older
+ * copy takes no part.
+ */
 function isCurrent(
   control: Control,
   peer: Peer,
@@ -118,7 +126,8 @@ function rejectPeer(control: Control, peer: Peer, nonce: string): void {
 }
 
 /**
- * Checks that a peer knows this node by its current data directory. If not, the node stops taking part.
+ * Checks that a peer knows this node by its current data directory. If not, the node stops taking
+ * part.
  */
 function isOwn(control: Control, known: GenesisAcceptance | undefined, from: NodeId): boolean {
   const { genesis, roster } = control.cluster;

@@ -1,6 +1,7 @@
-// Makes a newer roster the one that this node works with. The roster comes from partition 0 or from a peer: a node that is behind,
-// or has no replica of partition 0, must know the new members before it can hear from them. Only committed rosters are
-// passed on, so the higher version is always right.
+// Makes a newer roster the one that this node works with. The roster comes from partition 0 or from
+// a peer: a node that is behind, or has no replica of partition 0, must know the new members before
+// it can hear from them. Only committed rosters are passed on, so the higher version is always
+// right.
 
 import { KommanderError } from '../../../base/errors.ts';
 import {
@@ -33,7 +34,10 @@ export function hearRoster(control: Control, sender: GenesisAcceptance, roster: 
   return true;
 }
 
-/** Whether a roster descends from this cluster's directories. Two clusters that were formed from one list have the same id. */
+/**
+ * Whether a roster descends from this cluster's directories. Two clusters that were formed from one
+ * list have the same id.
+ */
 function isOfLineage(
   { cluster: { genesis, roster: own } }: Control,
   { version, lineage }: Roster,
@@ -44,7 +48,8 @@ function isOfLineage(
 }
 
 function refuseRoster(control: Control, peer: NodeId, roster: Roster): void {
-  // Most likely this node has founded that cluster alone, has lost its disk, and has just founded another one.
+  // Most likely this node has founded that cluster alone, has lost its disk, and has just founded
+  // another one.
   if (
     control.peers.replicaIds.size === 1 &&
     memberNamed(roster, control.settings.nodeId) !== undefined
@@ -73,7 +78,10 @@ export function adoptRoster(control: Control, roster: Roster): void {
   control.events.emit('rosterChanged', { version, members: members.map(shownMember) });
 }
 
-/** Takes the readmissions that partition 0 has applied to version 0 of the roster, which they leave at that version. */
+/**
+ * Takes the readmissions that partition 0 has applied to version 0 of the roster, which they leave
+ * at that version.
+ */
 export function adoptReadmissions(control: Control, roster: Roster): void {
   if (control.cluster.roster.version > 0) return;
   control.cluster.roster = roster;
@@ -81,7 +89,10 @@ export function adoptReadmissions(control: Control, roster: Roster): void {
     if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
 }
 
-/** Warns a node that would form a cluster by itself on an empty disk, when the second node has joined it. */
+/**
+ * Warns a node that would form a cluster by itself on an empty disk, when the second node has
+ * joined it.
+ */
 function adviseJoin(control: Control): void {
   const { genesis, roster } = control.cluster;
   const { settings } = control;
@@ -111,7 +122,10 @@ function adoptMembers(control: Control, roster: Roster): void {
   }
 }
 
-/** The new node may not be ready yet. This node connects to it once it has called, or in `connectMissing`. */
+/**
+ * The new node may not be ready yet. This node connects to it once it has called, or in
+ * `connectMissing`.
+ */
 function addMember(control: Control, member: RosterMember): void {
   const { nodeId, replicaId, nonce } = member;
   // A removed node of this name may still be connected.

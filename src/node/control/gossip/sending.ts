@@ -1,6 +1,7 @@
-// The gossip: one message with all that a node knows about its cluster. It has the members' directories, endpoints and starts,
-// the roster, the version of the map and the sender's release. It is the first message of every connection, is sent again
-// when something changes, and is repeated by one timer until each peer is up to date. On the wire its kind is `genesis`.
+// The gossip: one message with all that a node knows about its cluster. It has the members'
+// directories, endpoints and starts, the roster, the version of the map and the sender's release.
+// It is the first message of every connection, is sent again when something changes, and is
+// repeated by one timer until each peer is up to date. On the wire its kind is `genesis`.
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
@@ -17,9 +18,15 @@ import type { Control } from '../state/context.ts';
 import { afterMove, announcedAddresses } from './endpoints.ts';
 import { knownStarts } from './starts.ts';
 
-/** Ticks between the repetitions that a start waits for: while the cluster forms, and to peers that are unheard. */
+/**
+ * Ticks between the repetitions that a start waits for: while the cluster forms, and to peers that
+ * are unheard.
+ */
 const urgentTicks = 5;
-/** Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer that knows is enough to stop a node. */
+/**
+ * Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer
+ * that knows is enough to stop a node.
+ */
 const witnessesMax = 8;
 
 export function sendGossip(
@@ -49,7 +56,9 @@ export function tellPeers(control: Control): void {
   for (const peer of connectedIds(control.peers)) sendGossip(control, peer);
 }
 
-/** Repeats the gossip to the peers that need it, since messages can be lost. Called at every tick. */
+/**
+ * Repeats the gossip to the peers that need it, since messages can be lost. Called at every tick.
+ */
 export function repeatGossip(control: Control): void {
   const { node, settings, peers, cluster } = control;
   const isUrgentDue = node.tickCount % urgentTicks === 0;
@@ -79,7 +88,10 @@ function isBehind({ peers, cluster }: Control, { nodeId, told }: Peer, hasMoved:
   );
 }
 
-/** The peers that are told of this node's last synced write, so that they recognize an older copy of its directory; none if they know of it. */
+/**
+ * The peers that are told of this node's last synced write, so that they recognize an older copy of
+ * its directory; none if they know of it.
+ */
 function takeWitnesses({ gossip, peers, replicas: { writer } }: Control): Peer[] {
   if (gossip.toldSyncedAt === writer.syncedAt) return [];
   gossip.toldSyncedAt = writer.syncedAt;

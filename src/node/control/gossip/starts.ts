@@ -1,8 +1,9 @@
-// Recognizes an older copy of a data directory: a restored machine image, or a volume that was rolled back. Such a copy has forgotten
-// votes and acknowledged entries, like an emptied disk, but it looks complete. Every start of a node has a number, which grows
-// with its directory, and a random id. Members keep the last start that they know of each other, with the time of its last
-// synced write. A node takes no part if its directory lacks that start or that write, or has another start with the same
-// number, however often it was started since.
+// Recognizes an older copy of a data directory: a restored machine image, or a volume that was
+// rolled back. Such a copy has forgotten votes and acknowledged entries, like an emptied disk, but
+// it looks complete. Every start of a node has a number, which grows with its directory, and a
+// random id. Members keep the last start that they know of each other, with the time of its last
+// synced write. A node takes no part if its directory lacks that start or that write, or has
+// another start with the same number, however often it was started since.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { list, record, text, whole } from '../../../base/codec.ts';
@@ -36,7 +37,10 @@ function peerStarts({ table }: PeerTable): MemberStart[] {
   return [...table.values()].flatMap(({ start }) => start ?? []);
 }
 
-/** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
+/**
+ * Earlier starts that a directory keeps: enough to outlast a node that is restarted again and
+ * again.
+ */
 const earlierMax = 64;
 /** Earlier starts that are left once a peer has found nothing wrong with them. */
 const earlierKept = 8;
@@ -51,7 +55,8 @@ export function nextStart(meta: Metadata, start: Omit<MemberStart, 'earlier'>): 
   const [last] = decodeStarts(meta.get(metaKeys.ownStarts));
   if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
   const { earlier, incarnation, startId } = last;
-  // The oldest start that a peer does not know gives an older copy away. It must stay, so a full list loses its newest start.
+  // The oldest start that a peer does not know gives an older copy away. It must stay, so a full
+  // list loses its newest start.
   const kept = earlier.slice(0, earlierMax - 1);
   // Every write stores its time under this key.
   const syncedAt = decodeNumber(meta.get(metaKeys.clockFloor));
@@ -69,7 +74,8 @@ function forgetEarlier(control: Control): void {
 /**
  * Takes the starts that a peer knows.
  *
- * @returns `outdated` if the peer's directory is older than the one that this node knows; `late` if it may be
+ * @returns `outdated` if the peer's directory is older than the one that this node knows; `late` if
+ *   it may be
  * @throws NODE_OUTDATED the peer knows a start of this node that is not in its directory
  */
 export function noteStarts(
@@ -90,7 +96,8 @@ export function noteStarts(
     if (peer === undefined) continue;
     const known = peer.start;
     if (start.nodeId === from && known !== undefined && isBehind(start, known)) {
-      // A lower number may come from a late message of an earlier start. Otherwise this node's answer stops the peer.
+      // A lower number may come from a late message of an earlier start. Otherwise this node's
+      // answer stops the peer.
       if (start.incarnation < known.incarnation && known.incarnation !== voidIncarnation)
         isLate = true;
       else isOutdated = true;
@@ -100,7 +107,10 @@ export function noteStarts(
   return isLate ? 'late' : 'current';
 }
 
-/** Whether a directory lacks the start `known`. Two starts with one number began with copies of one directory. */
+/**
+ * Whether a directory lacks the start `known`. Two starts with one number began with copies of one
+ * directory.
+ */
 export function isBehind(start: MemberStart, known: MemberStart): boolean {
   if (start.nonce !== known.nonce) return false;
   if (start.incarnation < known.incarnation) return true;
@@ -112,7 +122,10 @@ export function isBehind(start: MemberStart, known: MemberStart): boolean {
   return same.startId !== known.startId || (same !== start && same.syncedAt < known.syncedAt);
 }
 
-/** Whether to keep a start. Only a member can report its own, because only the member can show that its directory has the start before. */
+/**
+ * Whether to keep a start. Only a member can report its own, because only the member can show that
+ * its directory has the start before.
+ */
 function isNews(
   control: Control,
   start: MemberStart,
@@ -135,13 +148,18 @@ function isNews(
 /** The number of a start that no directory can have. */
 const voidIncarnation = Number.MAX_SAFE_INTEGER;
 
-/** Makes every later start of the peer with the directory `nonce` count as that of an older copy. */
+/**
+ * Makes every later start of the peer with the directory `nonce` count as that of an older copy.
+ */
 export function voidDirectory(control: Control, peer: Peer, nonce: string): void {
   const start = { incarnation: voidIncarnation, startId: '', syncedAt: 0, earlier: [] };
   keepStart(control, peer, { nodeId: peer.nodeId, nonce, ...start });
 }
 
-/** A peer runs generation 1, which keeps no starts. With a stored start, it would pass for a later release after this node restarts. */
+/**
+ * A peer runs generation 1, which keeps no starts. With a stored start, it would pass for a later
+ * release after this node restarts.
+ */
 export function forgetStarts({ peers, replicas }: Control, peer: Peer): void {
   if (peer.start === undefined || peer.start.incarnation === voidIncarnation) return;
   noteStart(peer, undefined);

@@ -18,7 +18,10 @@ export function tickGossip(control: Control): void {
   if (node.tickCount % (2 * settings.electionTicks) === 0) lookAround(control);
 }
 
-/** Disconnects removed peers once they have had time to hear of their removal, and stops this node if it was removed. */
+/**
+ * Disconnects removed peers once they have had time to hear of their removal, and stops this node
+ * if it was removed.
+ */
 function endRemoved(control: Control): void {
   for (const [nodeId, tick] of control.gossip.removedAtTicks) {
     const isDue = control.node.tickCount - tick >= control.settings.electionTicks;

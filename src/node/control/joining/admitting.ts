@@ -1,5 +1,5 @@
-// A member's answers to direct requests. The member answers at once with what it knows, and admits a new node
-// meanwhile; the new node asks again until it finds itself in the roster.
+// A member's answers to direct requests. The member answers at once with what it knows, and admits
+// a new node meanwhile; the new node asks again until it finds itself in the roster.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -33,7 +33,10 @@ const joinsMax = 8;
 
 const phases = { voter: 'joiningAsVoter', learner: 'joiningAsLearner', none: 'member' } as const;
 
-/** Answers with this node's view of the cluster. @throws NODE_CLOSED; MEMBERSHIP_REFUSED asking again will not help */
+/**
+ * Answers with this node's view of the cluster.
+ * @throws NODE_CLOSED; MEMBERSHIP_REFUSED asking again will not help
+ */
 export function answerAsMember(
   control: Control,
   from: NodeId,
@@ -109,7 +112,8 @@ async function admit(
     }
     const { removedIdMax } = control.cluster.roster;
     await commitRoster(backgroundOperation(control), (roster) => {
-      // Another member may have admitted the node, which may even have been removed since. A node that still wants to join asks again.
+      // Another member may have admitted the node, which may even have been removed since. A node
+      // that still wants to join asks again.
       if (memberNamed(roster, nodeId) !== undefined || roster.removedIdMax !== removedIdMax)
         return undefined;
       checkRoom(control, roster);

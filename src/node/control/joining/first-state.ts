@@ -1,5 +1,5 @@
-// What a node begins with: the genesis record and the partitions of its store, or new ones from its options. Options that
-// contradict the store are refused.
+// What a node begins with: the genesis record and the partitions of its store, or new ones from its
+// options. Options that contradict the store are refused.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
@@ -32,7 +32,8 @@ export interface FirstState {
 }
 
 /**
- * The cluster that this node has stored, or a new one of the listed members; or the acceptor state with which it looks for one.
+ * The cluster that this node has stored, or a new one of the listed members; or the acceptor state
+ * with which it looks for one.
  *
  * @throws INVALID_OPTION, WAL_CORRUPT, WAL_VERSION, NODE_REMOVED
  */
@@ -78,13 +79,17 @@ function storedGenesis(
   const ownerId =
     owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner));
   if (ownerId !== undefined && ownerId !== nodeId) {
-    // This is another member's log and votes: with them, the node could vote twice or break the promises of both.
+    // This is another member's log and votes: with them, the node could vote twice or break the
+    // promises of both.
     throw invalidOption('nodeId', `is "${nodeId}", but the data directory belongs to "${ownerId}"`);
   }
   return decodeGenesis(stored);
 }
 
-/** @param nonce the one with which the directory has accepted a list of members, who may have formed their cluster with that nonce */
+/**
+ * @param nonce the one with which the directory has accepted a list of members, who may have formed
+ *   their cluster with that nonce
+ */
 function acceptorOf({ meta }: WalContents, nonce: string = drawNonce()): AcceptorState {
   const stored = meta.get(metaKeys.acceptor);
   if (stored === undefined) return { nonce, promised: 0, accepted: undefined };
@@ -149,9 +154,10 @@ export function checkPartitions(
 }
 
 /**
- * Whether the stored record may still be replaced: the node was never admitted with it and its log is empty. A
- * mistake in the options of the first start can then be corrected with a restart, without emptying the directory. A
- * restored backup is bound to the members for which it was restored.
+ * Whether the stored record may still be replaced: the node was never admitted with it and its log
+ * is empty. A mistake in the options of the first start can then be corrected with a restart,
+ * without emptying the directory. A restored backup is bound to the members for which it was
+ * restored.
  */
 function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalContents): boolean {
   const isUntouched = partitions.every(
@@ -161,8 +167,8 @@ function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalConte
 }
 
 /**
- * All partitions of the cluster. They are loaded from the store, or created with all first members as voters if the
- * store is empty or has another genesis record.
+ * All partitions of the cluster. They are loaded from the store, or created with all first members
+ * as voters if the store is empty or has another genesis record.
  *
  * @throws WAL_CORRUPT a partition is missing
  */
@@ -184,8 +190,8 @@ export function storedPartitions(
   }
   const storedIds = new Set(contents.partitions.map(({ partitionId }) => partitionId));
   const partitionId = partitionIdsOf(map).find((id) => !storedIds.has(id));
-  // A partition is written in one batch with the map that names it, so a missing one was lost. Recreating it could lead
-  // to a second vote in the same term.
+  // A partition is written in one batch with the map that names it, so a missing one was lost.
+  // Recreating it could lead to a second vote in the same term.
   if (partitionId !== undefined) {
     throw new KommanderError(
       `partition ${partitionId} is missing in the store, although it was written together with the partition map; restore the data directory from a copy, or replace the node`,
@@ -204,6 +210,7 @@ function isInUse(
 ): boolean {
   if (isRetired(map, partitionId))
     return baseDescriptor(partitionId, base)?.range?.isEmptied !== true;
-  // A split may be ahead of the map. A partition without a vote or a log is left over from a genesis record that was replaced.
+  // A split may be ahead of the map. A partition without a vote or a log is left over from a
+  // genesis record that was replaced.
   return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
 }

@@ -1,5 +1,6 @@
-// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of `cluster/acceptor.ts`. Any
-// node may propose, and finishes what a crashed one has begun. The nodes take turns by their ids, so that they rarely compete.
+// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of
+// `cluster/acceptor.ts`. Any node may propose, and finishes what a crashed one has begun. The nodes
+// take turns by their ids, so that they rarely compete.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
@@ -9,11 +10,15 @@ import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
 
 type Acceptor = Heard<NewcomerAnswer>;
 
-/** Election timeouts for which the same nodes must have answered. Discovery may be about to find a running cluster. */
+/**
+ * Election timeouts for which the same nodes must have answered. Discovery may be about to find a
+ * running cluster.
+ */
 const steadyElections = 2;
 
 /**
- * Proposes a cluster if enough nodes are there and it is this node's turn. Success shows in `newcomer.chosen`.
+ * Proposes a cluster if enough nodes are there and it is this node's turn. Success shows in
+ * `newcomer.chosen`.
  *
  * @param others the other nodes without a cluster, each once
  * @param silentCount endpoints from the options and from discovery that did not answer
@@ -99,7 +104,10 @@ async function granting(
   return [self, ...same].filter(({ isGranted }) => isGranted);
 }
 
-/** The nonces give the cluster an id that no other has. The roster begins with version 1, which every node that can found a cluster understands. */
+/**
+ * The nonces give the cluster an id that no other has. The roster begins with version 1, which
+ * every node that can found a cluster understands.
+ */
 function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
   const first = promises.slice(0, settings.bootstrapExpect);
   const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));

@@ -1,6 +1,7 @@
-// Finds a cluster for a node with an empty directory. In rounds, the node looks for others (`search.ts`). If members answer,
-// the node asks them for admission until it is in their roster; if no member answers, it may form a cluster (`founding.ts`). The node
-// gets its replicas later, as a member (`own-entry.ts`).
+// Finds a cluster for a node with an empty directory. In rounds, the node looks for others
+// (`search.ts`). If members answer, the node asks them for admission until it is in their roster;
+// if no member answers, it may form a cluster (`founding.ts`). The node gets its replicas later, as
+// a member (`own-entry.ts`).
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
@@ -23,7 +24,8 @@ const repeatElections = 10;
  * Resolves when this node is a member.
  *
  * @param discovered the endpoints that discovery knows now
- * @throws NODE_ID_TAKEN, WRONG_CLUSTER, INVALID_OPTION, MEMBERSHIP_REFUSED, NOT_AUTHENTICATED, PROTOCOL_VERSION at once
+ * @throws NODE_ID_TAKEN, WRONG_CLUSTER, INVALID_OPTION, MEMBERSHIP_REFUSED, NOT_AUTHENTICATED,
+ *   PROTOCOL_VERSION at once
  * @throws JOIN_TIMEOUT, NODE_WIPED after `joinTimeoutMs`
  */
 export async function findCluster(
@@ -117,7 +119,8 @@ async function askMembers(
   );
   if (welcome !== undefined) return welcome;
   const isMember = memberNamed(one.roster, nodeId) !== undefined;
-  // One member is enough for an admission. A readmission may be asked of any, so all must know the directory.
+  // One member is enough for an admission. A readmission may be asked of any, so all must know the
+  // directory.
   const asked = isMember ? formed : [newest[newcomer.random.below(newest.length)] ?? one];
   const [answer] = await askAll(
     newcomer,

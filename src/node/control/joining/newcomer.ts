@@ -40,11 +40,17 @@ export interface Newcomer {
   mayFound: boolean;
   /** The record that a quorum has accepted. */
   chosen: SystemState | undefined;
-  /** Endpoints of the nodes that have called, to be asked in the next round. At most `memberCountMax`. */
+  /**
+   * Endpoints of the nodes that have called, to be asked in the next round. At most
+   * `memberCountMax`.
+   */
   readonly hints: Set<Endpoint>;
   /** The nodes that answered in the last round. */
   reached: ReadonlyMap<NodeId, Endpoint>;
-  /** The nodes that could form a cluster, and when this node proposes that cluster unless the nodes change. */
+  /**
+   * The nodes that could form a cluster, and when this node proposes that cluster unless the nodes
+   * change.
+   */
   candidates: { readonly names: string; readonly dueMs: number } | undefined;
 }
 
@@ -73,7 +79,10 @@ export async function answerAsNewcomer(
   };
 }
 
-/** The state after granting a request; undefined to refuse it. A refusal is always safe, so no request queues behind a write. */
+/**
+ * The state after granting a request; undefined to refuse it. A refusal is always safe, so no
+ * request queues behind a write.
+ */
 function nextAcceptor(newcomer: Newcomer, request: DirectRequest): AcceptorState | undefined {
   const { acceptor, mayFound, storing, failure } = newcomer;
   if (!mayFound || storing !== undefined || failure !== undefined) return undefined;

@@ -1,5 +1,6 @@
-// Brings this node's own entry in the roster up to date: the node commits its endpoint after a move, and gets its replicas after
-// it was admitted. The roster says what is left to do, so the work continues after a restart.
+// Brings this node's own entry in the roster up to date: the node commits its endpoint after a
+// move, and gets its replicas after it was admitted. The roster says what is left to do, so the
+// work continues after a restart.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
@@ -14,7 +15,10 @@ import { commitRoster } from '../members/roster-changes.ts';
 import { backgroundOperation, type Operation, pause } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** Begins what is to be done, unless it is under way. Called at every tick; it looks four times per election timeout. */
+/**
+ * Begins what is to be done, unless it is under way. Called at every tick; it looks four times per
+ * election timeout.
+ */
 export function tickOwnEntry(control: Control): void {
   const { tickCount, state } = control.node;
   if (state !== 'running' || tickCount % Math.ceil(control.settings.electionTicks / 4) !== 0)

@@ -1,5 +1,6 @@
-// Which endpoints a node without a cluster asks, and whose answers count. Addresses pass from one cluster to another. So
-// a member to which the node's own options have not led counts only if its cluster is likely the one that was meant.
+// Which endpoints a node without a cluster asks, and whose answers count. Addresses pass from one
+// cluster to another. So a member to which the node's own options have not led counts only if its
+// cluster is likely the one that was meant.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -58,7 +59,10 @@ function knownRecord({ chosen, acceptor }: Newcomer): SystemState | undefined {
   return chosen ?? acceptor.accepted?.record;
 }
 
-/** Asks each endpoint once. The result leaves out this node itself, also under another name of its address. */
+/**
+ * Asks each endpoint once. The result leaves out this node itself, also under another name of its
+ * address.
+ */
 async function askOthers(
   newcomer: Newcomer,
   candidates: readonly Endpoint[],

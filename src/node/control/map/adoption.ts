@@ -1,5 +1,6 @@
-// Makes a newer partition map the one that this node works with. Like the roster, the map comes from partition 0 or from a peer.
-// A node opens every partition of the map, with or without a replica, and stores the new partitions in one batch with the map.
+// Makes a newer partition map the one that this node works with. Like the roster, the map comes
+// from partition 0 or from a peer. A node opens every partition of the map, with or without a
+// replica, and stores the new partitions in one batch with the map.
 
 import { encode } from '../../../base/codec.ts';
 import { mapCodec } from '../../../cluster/map-format.ts';
@@ -33,7 +34,8 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     const first = origin.kind === 'created' ? origin : nobody;
     const partition = addPartition(replicas, partitionId, first);
     const parent = origin.kind === 'split' && replicas.partitions.get(origin.parentId);
-    // The parent's leader will lead the new partition, so a node without a replica need not search for it.
+    // The parent's leader will lead the new partition, so a node without a replica need not search
+    // for it.
     if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.found);
     const { voters } = partition.raft.confState;
     if (voters[partitionId % voters.length] === partition.raft.id)

@@ -64,7 +64,10 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   },
 };
 
-/** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
+/**
+ * Waits until this node knows every change of the map that was committed before.
+ * @throws NO_LEADER, ABORTED, NODE_CLOSED
+ */
 export async function refreshMap(control: Control, limits: WaitLimits): Promise<void> {
   const { peers } = control;
   await retry(peers, limits, whenMisrouted, async () => {
@@ -145,7 +148,10 @@ export async function fetchMap(control: Control): Promise<void> {
   }
 }
 
-/** Waits until this node's map has `version`, and the split or merge that began with that version has ended. */
+/**
+ * Waits until this node's map has `version`, and the split or merge that began with that version
+ * has ended.
+ */
 export async function awaitFinished(
   control: Control,
   limits: WaitLimits,
@@ -171,7 +177,10 @@ export async function awaitFinished(
   }
 }
 
-/** Fetches a newer map. A replica of partition 0 that follows a leader gets the map from its log, in far fewer bytes. */
+/**
+ * Fetches a newer map. A replica of partition 0 that follows a leader gets the map from its log, in
+ * far fewer bytes.
+ */
 export function followMap(control: Control): void {
   if (control.node.state === 'running' && !isFollowing(control.replicas, systemPartition(control)))
     void fetchMap(control);

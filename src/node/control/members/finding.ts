@@ -1,4 +1,7 @@
-// Asks the leader of a partition for its members. Any node of the cluster can do this, with or without a replica. The request travels as a proposal, not as a peer call: a node of the first release takes no peer calls, but it refuses the proposal in words that tell the caller to upgrade.
+// Asks the leader of a partition for its members. Any node of the cluster can do this, with or
+// without a replica. The request travels as a proposal, not as a peer call: a node of the first
+// release takes no peer calls, but it refuses the proposal in words that tell the caller to
+// upgrade.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -38,9 +41,11 @@ export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnsw
 export const moreSteps = 'not all steps are made';
 
 /**
- * Searches for the leader until the operation's deadline, and returns the members that the leader names.
+ * Searches for the leader until the operation's deadline, and returns the members that the leader
+ * names.
  *
- * @param options `missing` is what the change waits for; the error names it if no time is left for a single request
+ * @param options `missing` is what the change waits for; the error names it if no time is left for
+ *   a single request
  */
 export async function findMembers(
   operation: Operation,
@@ -68,7 +73,8 @@ export async function findMembers(
       throw timedOut(operation, partition, missing);
     isFirst = false;
     miss = heard;
-    // The search goes on after silence too: a node that was removed may know an earlier leader for ever.
+    // The search goes on after silence too: a node that was removed may know an earlier leader for
+    // ever.
     const details = { partitionId: partition.id, leader: heard.leader };
     throw new KommanderError(heard.reason, { code: 'NOT_LEADER', details });
   };

@@ -1,5 +1,7 @@
-// Gives partitions the members that are wanted. `cluster/member-plan.ts` decides the steps; here they are made, each as one
-// membership change. Before every step, the leader is asked what is true now. So an operation continues the work of an interrupted one, and waits for a change that somebody else has begun.
+// Gives partitions the members that are wanted. `cluster/member-plan.ts` decides the steps; here
+// they are made, each as one membership change. Before every step, the leader is asked what is true
+// now. So an operation continues the work of an interrupted one, and waits for a change that
+// somebody else has begun.
 
 import {
   type MemberRole,
@@ -41,8 +43,8 @@ import {
 import { askLeader, type Found, findMembers, moreSteps } from './finding.ts';
 
 /**
- * Partitions that are changed at the same time. More would only share the same disks and network, and leave more of
- * them unfinished after an interruption.
+ * Partitions that are changed at the same time. More would only share the same disks and network,
+ * and leave more of them unfinished after an interruption.
  */
 const partitionsAtOnceMax = 8;
 
@@ -50,21 +52,30 @@ export interface Goal {
   readonly partitions: readonly Partition[];
   /** Nodes that are not named keep their roles. */
   readonly roles: ReadonlyMap<NodeId, MemberRole>;
-  /** Replaces `roles` for a partition with these members. The function is called before every step, and an error of it ends the operation. */
+  /**
+   * Replaces `roles` for a partition with these members. The function is called before every step,
+   * and an error of it ends the operation.
+   */
   readonly rolesIn?: (found: Found) => ReadonlyMap<NodeId, MemberRole>;
   /** The nodes that should take over when a leader loses its vote. */
   readonly successors?: readonly NodeId[];
-  /** The balancer follows the roles in partition 0, and would undo steps that are made before partition 0 has changed. */
+  /**
+   * The balancer follows the roles in partition 0, and would undo steps that are made before
+   * partition 0 has changed.
+   */
   readonly isSystemFirst?: boolean;
   /** The number of voters that a partition would have kept, had no other change come between. */
   readonly keptCounts?: ReadonlyMap<PartitionId, number>;
   /** The goal gives the source of a merge the members of its target. */
   readonly isAlignment?: boolean;
-  /** The nodes that the names mean. A node that joins under the name of a removed node does not lose its replicas. */
+  /**
+   * The nodes that the names mean. A node that joins under the name of a removed node does not lose
+   * its replicas.
+   */
   readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
   /**
-   * Set when nodes are about to stop for good: the version of the roster that says so. A partition is then done only when
-   * its leader knows that version, and its members are settled.
+   * Set when nodes are about to stop for good: the version of the roster that says so. A partition
+   * is then done only when its leader knows that version, and its members are settled.
    */
   readonly leavingVersion?: number | undefined;
 }
@@ -91,7 +102,10 @@ export async function planPartitions(operation: Operation, goal: Goal): Promise<
   return { steps, partitions: shownMembers(run) };
 }
 
-/** Makes the steps to the goal. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
+/**
+ * Makes the steps to the goal.
+ * @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED
+ */
 export async function changePartitions(operation: Operation, goal: Goal): Promise<PartitionSteps> {
   const run = newRun(operation, goal);
   for (const group of groupsOf(goal))
@@ -100,7 +114,8 @@ export async function changePartitions(operation: Operation, goal: Goal): Promis
 }
 
 /**
- * As `changePartitions`, and then again for the partitions that were made in the meantime, because they began with the former members.
+ * As `changePartitions`, and then again for the partitions that were made in the meantime, because
+ * they began with the former members.
  *
  * @param isMeant which of the new partitions to change
  */
@@ -221,7 +236,9 @@ function obstacle(
 }
 
 /**
- * A merge replaces voters of its source, which the caller may not have seen: a step that was meant as a move would only take a vote away. The removal of a node does not wait, because the merge may need the removal to end.
+ * A merge replaces voters of its source, which the caller may not have seen: a step that was meant
+ * as a move would only take a vote away. The removal of a node does not wait, because the merge may
+ * need the removal to end.
  */
 function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): string | undefined {
   if (run.isAlignment || run.leavingVersion !== undefined) return undefined;
@@ -247,8 +264,8 @@ function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boole
 }
 
 /**
- * Before a leader loses its vote, a voter that stays takes over. Otherwise writes would wait for an election. Each leader
- * is asked once; if that does not work, the step is made anyway.
+ * Before a leader loses its vote, a voter that stays takes over. Otherwise writes would wait for an
+ * election. Each leader is asked once; if that does not work, the step is made anyway.
  *
  * @returns what the step waits for
  */
@@ -272,7 +289,8 @@ async function tryHandOver(
 }
 
 /**
- * Makes one membership change. After a problem, the members that the leader names next show whether the change took effect.
+ * Makes one membership change. After a problem, the members that the leader names next show whether
+ * the change took effect.
  *
  * @returns the problem, if another attempt may not meet it
  */
@@ -314,7 +332,10 @@ async function tryChange(
   }
 }
 
-/** Does `work` for all partitions, a few at a time. @throws the first error, once all work has ended */
+/**
+ * Does `work` for all partitions, a few at a time.
+ * @throws the first error, once all work has ended
+ */
 async function eachOf(
   run: Run,
   partitions: readonly Partition[],

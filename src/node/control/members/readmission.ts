@@ -1,7 +1,8 @@
-// Readmits a member that has lost its disk (hazard 52). The lost disk held the replica's votes and acknowledged
-// entries, so the member returns as a new replica with a new id, which inherits neither. The readmission is committed
-// in partition 0. Each partition's leader then changes its group step by step (`readmission-step.ts`), and a new
-// leader continues where the last one stopped.
+// Readmits a member that has lost its disk (hazard 52). The lost disk held the replica's votes and
+// acknowledged entries, so the member returns as a new replica with a new id, which inherits
+// neither. The readmission is committed in partition 0. Each partition's leader then changes its
+// group step by step (`readmission-step.ts`), and a new leader continues where the last one
+// stopped.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { nextReplicaId, type RosterMember } from '../../../cluster/roster.ts';
@@ -17,7 +18,8 @@ import { OutgoingPayload, systemTypes, typeBytes } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 
 /**
- * The readmission to commit in partition 0; undefined if the member's current directory was already readmitted.
+ * The readmission to commit in partition 0; undefined if the member's current directory was already
+ * readmitted.
  *
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE, READMISSION_REFUSED
  */
@@ -52,8 +54,8 @@ export function readmissionPayload(readmission: Readmission): OutgoingPayload {
 }
 
 /**
- * The member after its readmission. @throws READMISSION_REFUSED another caller readmitted it with a different
- * directory
+ * The member after its readmission. @throws READMISSION_REFUSED another caller readmitted it with a
+ * different directory
  */
 export function readmissionResult(
   control: Control,

@@ -18,8 +18,8 @@ import { findMembers } from './finding.ts';
 /**
  * Resolves when this node knows a roster that needs no change.
  *
- * @param change returns the next version, or undefined when there is nothing to do; called again when another change
- * came first
+ * @param change returns the next version, or undefined when there is nothing to do; called again
+ *   when another change came first
  * @throws what `change` throws; MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED
  */
 export async function commitRoster(
@@ -79,7 +79,10 @@ async function tryPropose(
   }
 }
 
-/** Waits until this node knows every change of the roster that was committed before. @throws as `findMembers` */
+/**
+ * Waits until this node knows every change of the roster that was committed before.
+ * @throws as `findMembers`
+ */
 export async function refreshRoster(operation: Operation): Promise<void> {
   const system = partitionOf(operation.control.replicas, 0);
   const { rosterVersion } = await findMembers(operation, system);

@@ -1,5 +1,6 @@
-// Decides which members the source of a merge gets, so that the replicas of the target have the source's state. Other changes of the
-// members may be under way in both partitions. So the source loses a voter only for a new one, and keeps its learners.
+// Decides which members the source of a merge gets, so that the replicas of the target have the
+// source's state. Other changes of the members may be under way in both partitions. So the source
+// loses a voter only for a new one, and keeps its learners.
 
 import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';

@@ -1,4 +1,6 @@
-// Creates, removes, splits and merges partitions for a caller on any node. The caller only begins a change and waits: once partition 0 has committed the command, the cluster finishes the change by itself (`driving.ts`).
+// Creates, removes, splits and merges partitions for a caller on any node. The caller only begins a
+// change and waits: once partition 0 has committed the command, the cluster finishes the change by
+// itself (`driving.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
@@ -179,7 +181,10 @@ async function plannedMembers(
   return { voters, steps: (await planPartitions(operation, goal)).steps };
 }
 
-/** The voters of a partition. @throws PARTITION_REFUSED the state machine of a connected member could not take part */
+/**
+ * The voters of a partition.
+ * @throws PARTITION_REFUSED the state machine of a connected member could not take part
+ */
 async function ableVoters(
   operation: Operation,
   partitionId: PartitionId,

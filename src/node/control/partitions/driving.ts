@@ -1,5 +1,6 @@
-// Takes splits and merges through their phases, on the leader of partition 0. The map says what is left to do, and every step
-// may be repeated, so the next leader continues after any crash (docs/internals/splits-and-merges.md).
+// Takes splits and merges through their phases, on the leader of partition 0. The map says what is
+// left to do, and every step may be repeated, so the next leader continues after any crash
+// (docs/internals/splits-and-merges.md).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
@@ -94,7 +95,9 @@ async function sealAndMerge(
     if (isStuck) await handOverTo(operation, targetId, holders);
     await makeStep(operation, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
-    // Replicas lack the source's state: the members may have been changed since they were aligned. If a replica with that state was lost after the merge was appended, no error says so: the entry just finds no quorum.
+    // Replicas lack the source's state: the members may have been changed since they were aligned.
+    // If a replica with that state was lost after the merge was appended, no error says so: the
+    // entry just finds no quorum.
     if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
       await changePartitions(
         { ...operation, limits: roundTripLimits(operation) },
@@ -142,7 +145,8 @@ async function votersOf(
 }
 
 /**
- * Waits until a majority of `voters` have stored the state that a partition has at this version of its range.
+ * Waits until a majority of `voters` have stored the state that a partition has at this version of
+ * its range.
  *
  * @returns those voters
  * @throws PARTITION_BUSY no majority has stored the state within the time of a round trip

@@ -19,7 +19,9 @@ export function stepPartitionId(step: RangeStep): PartitionId {
   return step.kind === 'merge' ? step.targetId : step.sourceId;
 }
 
-/** The leader answers once it has begun to apply the committed step. A repeated step has no effect. */
+/**
+ * The leader answers once it has begun to apply the committed step. A repeated step has no effect.
+ */
 export const stepTopic: Topic<RangeStep, void, Control> = {
   name: 'range-step',
   isUpkeep: true,
@@ -32,7 +34,8 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
     if (step.kind === 'merge') await awaitSource(control, step);
-    // A step must wait for a snapshot that is being written. Waiting before the step is appended keeps writes from queueing behind it.
+    // A step must wait for a snapshot that is being written. Waiting before the step is appended
+    // keeps writes from queueing behind it.
     await control.replicas.partitions.get(step.targetId)?.snapshots.taking;
     await partition.snapshots.taking;
     checkOpen(control);
@@ -42,7 +45,10 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
   },
 };
 
-/** The leader may not be among the first to store the sealed source. A refusal would make the driver begin again. */
+/**
+ * The leader may not be among the first to store the sealed source. A refusal would make the driver
+ * begin again.
+ */
 async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   const source = control.replicas.partitions.get(step.sourceId);
   if (source === undefined || !hasReplica(source)) return;

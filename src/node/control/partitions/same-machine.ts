@@ -1,4 +1,5 @@
-// Keeps a split or merge from giving the state of one typed machine to another. The default snapshots fit every typed machine, so nothing else would notice the mistake.
+// Keeps a split or merge from giving the state of one typed machine to another. The default
+// snapshots fit every typed machine, so nothing else would notice the mistake.
 
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -6,7 +7,11 @@ import { instanceOf } from '../../../typed/machine.ts';
 import { partitionOf } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 
-/** Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is called on trial. @throws PARTITION_REFUSED */
+/**
+ * Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is
+ * called on trial.
+ * @throws PARTITION_REFUSED
+ */
 export function checkSameMachine(
   control: Control,
   { sourceId, targetId }: Readonly<Record<'sourceId' | 'targetId', PartitionId>>,

@@ -1,5 +1,6 @@
-// Finds stray replicas: those that were removed from their partition, whether or not they have heard of it. The leader must confirm
-// the removal before `replica/ranges/dropping.ts` frees the data.
+// Finds stray replicas: those that were removed from their partition, whether or not they have
+// heard of it. The leader must confirm the removal before `replica/ranges/dropping.ts` frees the
+// data.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
@@ -25,15 +26,22 @@ import type { Control } from '../state/context.ts';
 
 /** Replicas whose leaders are asked at a time. */
 const doubtedMax = 16;
-/** Election timeouts for which a replica must look stray before its leader is asked. A replica without a leader usually gets one by itself. */
+/**
+ * Election timeouts for which a replica must look stray before its leader is asked. A replica
+ * without a leader usually gets one by itself.
+ */
 const strayRoundsMin = 2;
 
-/** Asks the leaders of the replicas that have looked stray for longest. Called once per election timeout. */
+/**
+ * Asks the leaders of the replicas that have looked stray for longest. Called once per election
+ * timeout.
+ */
 export function examineStrays(control: Control): void {
   const { doubted, strayRounds } = control.partitionWork;
   const roundsOf = (partition: Partition): number => strayRounds.get(partition) ?? 0;
   const due: Partition[] = [];
-  // A partition that is not watched has no data here, or sleeps, which only a member with a leader does.
+  // A partition that is not watched has no data here, or sleeps, which only a member with a leader
+  // does.
   for (const partition of control.replicas.turns.watched) {
     if (isStray(control, partition)) strayRounds.set(partition, roundsOf(partition) + 1);
     else strayRounds.delete(partition);
@@ -59,7 +67,8 @@ function isStray(control: Control, partition: Partition): boolean {
 function mayEmpty({ cluster: { map } }: Control, { id, machine }: Partition): boolean {
   // Without snapshots, nothing could bring an emptied replica back.
   if (id === 0 || machine?.snapshot === undefined) return false;
-  // Earlier releases could not bring an emptied replica back. A restored cluster may balance at version 0.
+  // Earlier releases could not bring an emptied replica back. A restored cluster may balance at
+  // version 0.
   return map.version > 0 || map.policy.isBalancing === true;
 }
 
@@ -106,7 +115,8 @@ async function findRemoval(operation: Operation, partition: Partition): Promise<
 }
 
 /**
- * Marks a replica as removed, but keeps its data. Its core keeps the former members too: if the replica is added again, it applies the changes that it has missed to these members.
+ * Marks a replica as removed, but keeps its data. Its core keeps the former members too: if the
+ * replica is added again, it applies the changes that it has missed to these members.
  */
 function noteMissedRemoval(
   control: Control,

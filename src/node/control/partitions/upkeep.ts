@@ -1,5 +1,5 @@
-// What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and data that this node
-// no longer needs goes.
+// What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and
+// data that this node no longer needs goes.
 
 import {
   dropRetired,

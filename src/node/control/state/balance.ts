@@ -1,5 +1,5 @@
-// What a node keeps for balancing. None of it is stored: a new leader of partition 0 begins with what the nodes report.
-// Times without a unit are in election timeouts, on the monotonic clock.
+// What a node keeps for balancing. None of it is stored: a new leader of partition 0 begins with
+// what the nodes report. Times without a unit are in election timeouts, on the monotonic clock.
 
 import type { MoveKind } from '../../../cluster/balance-layout.ts';
 import type { Health, Rates } from '../../../cluster/load.ts';
@@ -65,7 +65,10 @@ export interface Watch {
 export interface BalanceWork {
   /** The sum of the lateness of all ticks. */
   latenessMs: number;
-  /** Until when this node counts as slow, as the leader of partition 0 has told it. The node reports this time to the next leader. */
+  /**
+   * Until when this node counts as slow, as the leader of partition 0 has told it. The node reports
+   * this time to the next leader.
+   */
   slowUntil: number;
   isRunning: boolean;
   /** When the next round is due. */

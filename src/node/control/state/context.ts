@@ -33,7 +33,10 @@ export interface Control extends Shared {
   readonly clocks: ClockComparison;
   readonly partitionWork: PartitionWork;
   readonly balance: BalanceWork;
-  /** The cluster knows this node by another data directory: all callers are answered, and the node waits to be readmitted. */
+  /**
+   * The cluster knows this node by another data directory: all callers are answered, and the node
+   * waits to be readmitted.
+   */
   readonly refuseNode: (error: KommanderError) => void;
 }
 

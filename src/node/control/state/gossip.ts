@@ -1,4 +1,5 @@
-// What a node keeps to tell its peers about itself and the cluster, and to find them. What it has heard of each is in the peer's record.
+// What a node keeps to tell its peers about itself and the cluster, and to find them. What it has
+// heard of each is in the peer's record.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { DiscoveredNode } from '../../../ports/discovery.ts';
@@ -13,7 +14,10 @@ export interface Gossip {
   ownStart: MemberStart;
   /** The time of the last synced write that peers were told of. */
   toldSyncedAt: Timestamp;
-  /** When nodes were removed that stay connected for an election timeout, so that they hear of their removal. It may name this node. */
+  /**
+   * When nodes were removed that stay connected for an election timeout, so that they hear of their
+   * removal. It may name this node.
+   */
   readonly removedAtTicks: Map<NodeId, number>;
   /** Whether the roster of another cluster was logged. */
   hasRefusedRoster: boolean;

@@ -3,7 +3,10 @@
 import type { Partition } from '../../replica/index.ts';
 
 export interface PartitionWork {
-  /** The versions of the splits and merges that this node is driving, each with the reason why it does not advance. */
+  /**
+   * The versions of the splits and merges that this node is driving, each with the reason why it
+   * does not advance.
+   */
   readonly driven: Map<number, string | undefined>;
   /** For how many election timeouts in a row each replica has looked as if it had been removed. */
   readonly strayRounds: WeakMap<Partition, number>;

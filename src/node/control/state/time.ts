@@ -1,4 +1,5 @@
-// What a node keeps to compare its time with the wall clocks of its peers. The time itself is in `shared/time`.
+// What a node keeps to compare its time with the wall clocks of its peers. The time itself is in
+// `shared/time`.
 
 /** Times are on the monotonic clock. */
 export interface ClockComparison {

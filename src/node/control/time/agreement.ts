@@ -1,5 +1,5 @@
-// Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once a minute, and once per election
-// timeout while there is a reason for doubt.
+// Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once
+// a minute, and once per election timeout while there is a reason for doubt.
 
 import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
@@ -12,7 +12,10 @@ import type { Control } from '../state/context.ts';
 
 /** Finds a clock that runs fast or slow without ever jumping. */
 const comparisonIntervalMs = 60_000;
-/** How long a step must be called for before it is made, if no other node bears it out or if it takes timestamps back. */
+/**
+ * How long a step must be called for before it is made, if no other node bears it out or if it
+ * takes timestamps back.
+ */
 const patienceMs = 60_000;
 
 /** Called at every tick. */
@@ -84,7 +87,10 @@ function judgeClocks(control: Control): void {
   if (hasMajority(readings, time.steady.lastMs)) endStart(control);
 }
 
-/** The wall clocks of this node and its peers, without those that cannot be right. Warns of peers that are far ahead. */
+/**
+ * The wall clocks of this node and its peers, without those that cannot be right. Warns of peers
+ * that are far ahead.
+ */
 function plausibleReadings(control: Control): ClockReading[] {
   const { steady } = control.time;
   const timeMs = steady.wallMs();
@@ -107,13 +113,17 @@ function wantedMs({ time }: Control, readings: readonly ClockReading[], timeMs: 
   const isFresh = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
   if (!isFresh || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
-  // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing expires early.
+  // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing
+  // expires early.
   const floorMs = timestampWallMs(start.floor) - clockToleranceMs;
   const possible = readings.map(({ wallMs }) => wallMs).filter((wallMs) => wallMs >= floorMs);
   return possible.length > 0 ? Math.min(...possible) : medianMs;
 }
 
-/** Whether a step would take the timestamps of the log back, instead of only bringing a starting node to the time of its peers. */
+/**
+ * Whether a step would take the timestamps of the log back, instead of only bringing a starting
+ * node to the time of its peers.
+ */
 function isBackwards({ time }: Control, toMs: number): boolean {
   const { start, hybrid } = time;
   if (timestampWallMs(hybrid.now()) - toMs <= driftMsMax) return false;

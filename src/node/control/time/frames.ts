@@ -1,5 +1,5 @@
-// What the timestamp of a peer's frame means for this node: it is merged into the hybrid clock, or it is a reason to compare
-// the wall clocks.
+// What the timestamp of a peer's frame means for this node: it is merged into the hybrid clock, or
+// it is a reason to compare the wall clocks.
 
 import type { Frame, FrameItem, NodeId } from '../../../ports/transport.ts';
 import { clockToleranceMs } from '../../../time/steady-clock.ts';
@@ -8,7 +8,10 @@ import { disputeStart, driftMsMax, mergeTimestamp } from '../../shared/index.ts'
 import type { Control } from '../state/context.ts';
 import { endStart, stepTime } from './agreement.ts';
 
-/** How far apart the times of two nodes can be that both agree with the median, with room for the errors of their comparisons. */
+/**
+ * How far apart the times of two nodes can be that both agree with the median, with room for the
+ * errors of their comparisons.
+ */
 const spreadMsMax = 3 * clockToleranceMs;
 
 export function noteFrameTime(control: Control, from: NodeId, { timestamp, items }: Frame): void {
@@ -26,10 +29,12 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
   }
   control.clocks.isDisputed = true;
   disputeStart(time, peerMs);
-  // Where the wall clocks have no majority, a node that is behind the time of the log takes that time.
+  // Where the wall clocks have no majority, a node that is behind the time of the log takes that
+  // time.
   if (start?.check === 'compared' && peerMs > steady.lastMs && items.some(isAppend))
     stepTime(control, peerMs);
-  // A node that has started with a wrong clock must not take the others along. Only a leader's appends do, so that the log stays in order.
+  // A node that has started with a wrong clock must not take the others along. Only a leader's
+  // appends do, so that the log stays in order.
   const aheadMs = peerMs - steady.lastMs;
   const isIgnored = aheadMs > spreadMsMax && aheadMs <= driftMsMax && !items.some(isAppend);
   if (!isIgnored) mergeTimestamp(control, from, timestamp);

@@ -1,4 +1,5 @@
-// Moves queued proposals into the leader's log, after the ledger and the fence of ranges have let them pass. Proposals stay in the queue until the core has taken them, so that each caller gets
+// Moves queued proposals into the leader's log, after the ledger and the fence of ranges have let
+// them pass. Proposals stay in the queue until the core has taken them, so that each caller gets
 // exactly one answer even if the core throws.
 
 import { assert } from '../../../base/assert.ts';
@@ -41,7 +42,10 @@ import { checkAppendable } from './refusals.ts';
 interface Batch {
   readonly payloads: OutgoingPayload[];
   bytes: number;
-  /** For each proposal: the position of its first entry in the run, why it is refused, or undefined if its caller has given up. */
+  /**
+   * For each proposal: the position of its first entry in the run, why it is refused, or undefined
+   * if its caller has given up.
+   */
   readonly fates: (number | KommanderError | undefined)[];
 }
 
@@ -100,7 +104,8 @@ function tryAdd(
   const payloads = payloadsOf(partition, proposal, judged);
   let { bytes } = batch;
   for (const { byteLength } of payloads) bytes += byteLength;
-  // Bytes are counted as the core counts them, because a message that ended inside a run would need a copy of the run.
+  // Bytes are counted as the core counts them, because a message that ended inside a run would need
+  // a copy of the run.
   const overheadBytes = (batch.payloads.length + payloads.length) * entryOverheadBytes;
   if (batch.bytes > 0 && bytes + overheadBytes > replicas.settings.appendBytesMax) return false;
   if (!hasRoomFor(partition.raft, bytes)) return false;
@@ -182,7 +187,8 @@ function append(
 }
 
 /**
- * Builds the leader's checkpoint entry, which carries the index that every member is known to have stored.
+ * Builds the leader's checkpoint entry, which carries the index that every member is known to have
+ * stored.
  */
 function stampedCheckpoint({ raft }: Partition, type: Uint8Array): OutgoingPayload {
   assert(raft.role === Role.leader, 'only a leader knows what its peers have stored');

@@ -22,7 +22,8 @@ export function checkAppendable(
   if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
     throw partitionMoved(partition.id);
   if (origin.kind !== 'peer') return;
-  // A node whose replica leaves would not get the entry, and so could never tell its caller the outcome.
+  // A node whose replica leaves would not get the entry, and so could never tell its caller the
+  // outcome.
   const replica = replicas.peers.replicaIds.get(origin.peer) ?? 0;
   if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
     throw senderLeaves(partition.id);

@@ -1,6 +1,7 @@
-// Applies committed entries to the state machine: in order, in batches, and never concurrently within a partition.
-// The entries of each `Ready` become a list of units; an asynchronous state machine delays the units after it. An
-// exception stops the replica (hazard 32), because skipping an entry would make it diverge silently.
+// Applies committed entries to the state machine: in order, in batches, and never concurrently
+// within a partition. The entries of each `Ready` become a list of units; an asynchronous state
+// machine delays the units after it. An exception stops the replica (hazard 32), because skipping
+// an entry would make it diverge silently.
 
 import { decodeConfChange } from '../../../raft/conf-change.ts';
 import { applyConfChange } from '../../../raft/raft.ts';
@@ -88,7 +89,10 @@ function execute(
   }
 }
 
-/** Chooses the entries for one call of the state machine. Entries beyond a pause, or beyond what fits into memory during a start, go back to the front of the queue. */
+/**
+ * Chooses the entries for one call of the state machine. Entries beyond a pause, or beyond what
+ * fits into memory during a start, go back to the front of the queue.
+ */
 function nextBatch(
   replicas: Replicas,
   partition: Partition,
@@ -103,7 +107,10 @@ function nextBatch(
   return entries.slice(0, count);
 }
 
-/** Takes the entries that are queued behind `first` too, so that an asynchronous machine catches up with one call. */
+/**
+ * Takes the entries that are queued behind `first` too, so that an asynchronous machine catches up
+ * with one call.
+ */
 function withBacklog(
   { applying: { units } }: Partition,
   first: readonly Entry[],
@@ -199,7 +206,10 @@ function applySystem(
   });
 }
 
-/** Replaces the state by a held snapshot, and ends the hold. Only a unit or a pause of the applier may call this. */
+/**
+ * Replaces the state by a held snapshot, and ends the hold. Only a unit or a pause of the applier
+ * may call this.
+ */
 export async function restoreApplied(
   replicas: Replicas,
   partition: Partition,
@@ -217,7 +227,8 @@ export async function restoreApplied(
   await restoreState(replicas, partition, snapshot);
   enterStage(applying, stage);
   endSnapshotHold(replicas, partition, storedName(data));
-  // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.
+  // Late answers from an earlier leader may have reported indexes below the snapshot in the
+  // meantime.
   settleSkipped(partition, index);
   noteApplied(replicas, partition, index);
   noteCheckpoint(replicas, partition, index);
@@ -248,7 +259,8 @@ function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex):
   settleMembershipWaits(replicas, partition);
   if (applying.isRestored || applying.lastApplied < applying.restoreThroughIndex) return;
   applying.isRestored = true;
-  // The pages read for the restart are no longer needed; an idle partition should use little memory.
+  // The pages read for the restart are no longer needed; an idle partition should use little
+  // memory.
   partition.pages.clear();
   replicas.events.emit('restoreFinished', {
     partitionId: partition.id,

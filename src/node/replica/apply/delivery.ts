@@ -1,5 +1,5 @@
-// Gives the application's entries to its state machine and its listeners, and collects the results. One call of `apply` takes
-// plain entries and the commands of sessions and tickets alike.
+// Gives the application's entries to its state machine and its listeners, and collects the results.
+// One call of `apply` takes plain entries and the commands of sessions and tickets alike.
 
 import type { KommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
@@ -20,10 +20,17 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { machineFailed } from './machine-failed.ts';
 
-/** Takes one result per entry, or undefined without results. It is not called once the node is closed. */
+/**
+ * Takes one result per entry, or undefined without results. It is not called once the node is
+ * closed.
+ */
 type Done = (results: readonly unknown[] | undefined) => void;
 
-/** Delivers entries of which none is the ledger's. @returns a promise if the state machine does @throws APPLY_FAILED */
+/**
+ * Delivers entries of which none is the ledger's.
+ * @returns a promise if the state machine does
+ * @throws APPLY_FAILED
+ */
 export function deliverPlain(
   replicas: Replicas,
   partition: Partition,
@@ -35,7 +42,10 @@ export function deliverPlain(
   return deliver(replicas, partition, committed, done);
 }
 
-/** As `deliverPlain`, with entries of the ledger among them. The result of a ledger's entry is an `Outcome`. */
+/**
+ * As `deliverPlain`, with entries of the ledger among them. The result of a ledger's entry is an
+ * `Outcome`.
+ */
 export function deliverWithLedger(
   replicas: Replicas,
   partition: Partition,

@@ -1,15 +1,18 @@
-// Decides how many applied entries stay in memory. Entries that nobody needs are dropped early, because the garbage collector copies whatever survives.
+// Decides how many applied entries stay in memory. Entries that nobody needs are dropped early,
+// because the garbage collector copies whatever survives.
 
 import { trimLog } from '../../../raft/raft.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**
- * Applied entries that a node keeps in memory, over all partitions, to serve followers without disk reads.
+ * Applied entries that a node keeps in memory, over all partitions, to serve followers without disk
+ * reads.
  */
 const nodeCachedEntriesMax = 262_144;
 /**
- * Payload bytes of these entries. A partition above its share drops them as soon as they are applied.
+ * Payload bytes of these entries. A partition above its share drops them as soon as they are
+ * applied.
  */
 const nodeCachedBytesMax = 268_435_456;
 /** Entries that are kept although nobody needs them now: a new leader may have to send them. */
@@ -18,15 +21,20 @@ const spareEntries = 16;
 const cachedEntries = { min: 128, max: 4_096 } as const;
 const cachedBytes = { min: 16_384, max: 4_194_304 } as const;
 /**
- * Payload bytes kept in memory for a slow state machine. Above this, entries are read from the store again.
+ * Payload bytes kept in memory for a slow state machine. Above this, entries are read from the
+ * store again.
  */
 const unappliedBytesMax = 33_554_432;
 
-/** Drops applied entries from memory. Slow followers are then served from the store. @param partitionCount of the node */
+/**
+ * Drops applied entries from memory. Slow followers are then served from the store.
+ * @param partitionCount of the node
+ */
 export function trimCache(partition: Partition, partitionCount: number): void {
   const { log } = partition.raft;
   if (log.tailBytes > unappliedBytesMax) {
-    // The state machine is far behind. Its entries are read from the store again when it gets to them.
+    // The state machine is far behind. Its entries are read from the store again when it gets to
+    // them.
     trimLog(partition.raft, log.stableIndex);
     return;
   }

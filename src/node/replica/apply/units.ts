@@ -1,4 +1,5 @@
-// The queue of a partition's applier: committed entries, and what snapshots and ranges do between them.
+// The queue of a partition's applier: committed entries, and what snapshots and ranges do between
+// them.
 
 import { assert } from '../../../base/assert.ts';
 import type { StorageApply } from '../../../raft/ready.ts';
@@ -38,7 +39,10 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
   return type === systemTypes.ledger ? undefined : { kind: 'system', entry, type };
 }
 
-/** Queues a unit behind everything that already waits to be applied. The caller makes sure of a turn. */
+/**
+ * Queues a unit behind everything that already waits to be applied. The caller makes sure of a
+ * turn.
+ */
 export function enqueueUnit(replicas: Replicas, partition: Partition, unit: ApplyUnit): void {
   partition.applying.units.push(unit);
   replicas.turns.toApply.add(partition);
@@ -50,7 +54,10 @@ export function enqueueNext({ applying }: Partition, unit: ApplyUnit): void {
   applying.units.unshift(unit);
 }
 
-/** Notes the original index that the state machine has reached by a snapshot, a split or a merge, or has found in its own store. */
+/**
+ * Notes the original index that the state machine has reached by a snapshot, a split or a merge, or
+ * has found in its own store.
+ */
 export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
   applying.machineIndex = index;
 }

@@ -1,4 +1,5 @@
-// Checks what callers pass to the methods of a node. Callers may be written in JavaScript, so types are checked too.
+// Checks what callers pass to the methods of a node. Callers may be written in JavaScript, so types
+// are checked too.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf } from '../../../base/plain-object.ts';

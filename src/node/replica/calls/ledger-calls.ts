@@ -1,4 +1,5 @@
-// Makes one attempt of a request to the ledger: through this node's replica or, if the replica is missing or lags, by a call to the leader.
+// Makes one attempt of a request to the ledger: through this node's replica or, if the replica is
+// missing or lags, by a call to the leader.
 
 import { block, flag, optional, record, whole } from '../../../base/codec.ts';
 import type { Topic } from '../../peers/index.ts';

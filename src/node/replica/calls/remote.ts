@@ -1,5 +1,5 @@
-// Writes, queries and transfers of leadership of a node whose replica is missing or lags. Such a node cannot apply an entry itself, so
-// the leader does all of the work and sends the result.
+// Writes, queries and transfers of leadership of a node whose replica is missing or lags. Such a
+// node cannot apply an entry itself, so the leader does all of the work and sends the result.
 
 import { utf8Text } from '../../../base/bytes.ts';
 import {
@@ -71,10 +71,14 @@ export function addressOf(
 /** Above the entries of the largest batch. */
 const entriesMax = 2_097_152;
 
-/** A replica that is on its way out takes no more calls, because it might never learn their outcomes. */
+/**
+ * A replica that is on its way out takes no more calls, because it might never learn their
+ * outcomes.
+ */
 export function isServedHere(replicas: Replicas, partition: Partition): boolean {
   if (hasReplica(partition) && isStaying(partition.raft, partition.raft.id)) return true;
-  // Only a partition that is on every node is sure to come from its parent here; for a placed one, the node might wait in vain.
+  // Only a partition that is on every node is sure to come from its parent here; for a placed one,
+  // the node might wait in vain.
   const isComing =
     isEverywhere(replicas.cluster.map, partition.id) &&
     awaitedParent(replicas, partition) !== undefined;
@@ -90,14 +94,17 @@ export function isReadHere(replicas: Replicas, partition: Partition): boolean {
 }
 
 /**
- * Whether the leader may make a write for a replica that is here. The state of a machine without `query` can be read only in
- * place, so its callers rely on finding their writes there.
+ * Whether the leader may make a write for a replica that is here. The state of a machine without
+ * `query` can be read only in place, so its callers rely on finding their writes there.
  */
 export function mayWriteThere({ machine }: Partition): boolean {
   return machine?.query !== undefined;
 }
 
-/** Whether a write should go through this node's replica, which must store and apply it before the caller has its result. */
+/**
+ * Whether a write should go through this node's replica, which must store and apply it before the
+ * caller has its result.
+ */
 export function isWrittenHere(replicas: Replicas, partition: Partition): boolean {
   if (!mayWriteThere(partition)) return isServedHere(replicas, partition);
   return (

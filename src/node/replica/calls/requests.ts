@@ -1,4 +1,5 @@
-// Submits checked writes, reads and queries to a replica of this node, for the version of its range by which they were routed.
+// Submits checked writes, reads and queries to a replica of this node, for the version of its range
+// by which they were routed.
 
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { isEverywhere } from '../../../cluster/partition-map.ts';
@@ -31,13 +32,18 @@ export interface RoutedRead extends Read {
   readonly rangeVersion: number;
 }
 
-/** Copies field by field, because a spread would cost more than a whole read that needs no message. */
+/**
+ * Copies field by field, because a spread would cost more than a whole read that needs no message.
+ */
 export function routedRead(read: Read, rangeVersion: number, mayMove = false): RoutedRead {
   const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
   return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, mayMove, rangeVersion };
 }
 
-/** @throws NO_REPLICA unless this node has a replica or is about to get one; the error that has stopped the replica */
+/**
+ * @throws NO_REPLICA unless this node has a replica or is about to get one; the error that has
+ *   stopped the replica
+ */
 export function checkServing(replicas: Replicas, partition: Partition): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
   if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
@@ -98,7 +104,10 @@ export async function readHere(
   }
 }
 
-/** Reads, then calls `use`. @throws PARTITION_MOVED also if the range has changed while `use` ran */
+/**
+ * Reads, then calls `use`.
+ * @throws PARTITION_MOVED also if the range has changed while `use` ran
+ */
 export async function readAndUse<Result>(
   replicas: Replicas,
   partition: Partition,

@@ -34,7 +34,10 @@ export function checkedOnce(options: WriteOptions): Once | undefined {
   };
 }
 
-/** A key must be well formed, because UTF-8 encodes all halves of surrogate pairs alike, which would make different keys equal. */
+/**
+ * A key must be well formed, because UTF-8 encodes all halves of surrogate pairs alike, which would
+ * make different keys equal.
+ */
 function isKey(key: unknown): boolean {
   return (
     typeof key === 'string' &&

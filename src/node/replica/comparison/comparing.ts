@@ -1,5 +1,7 @@
-// The leader's side of a comparison. The leader names the end of its log, and every replica takes its sample when it has applied exactly that index. The request travels ahead of later entries, so a replica is rarely past the index. Nothing is written to the log: a
-// comparison wakes no partition, needs no room on a disk, and is invisible to earlier releases.
+// The leader's side of a comparison. The leader names the end of its log, and every replica takes
+// its sample when it has applied exactly that index. The request travels ahead of later entries, so
+// a replica is rarely past the index. Nothing is written to the log: a comparison wakes no
+// partition, needs no room on a disk, and is invisible to earlier releases.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { choice, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
@@ -25,7 +27,10 @@ const attemptsMax = 3;
 /** Outlines that are asked for in the search for a path. */
 const outlinesMax = 24;
 
-/** Why replicas are compared: at a checkpoint, some time after a write, or because somebody has asked. */
+/**
+ * Why replicas are compared: at a checkpoint, some time after a write, or because somebody has
+ * asked.
+ */
 export type Occasion =
   | { readonly kind: 'checkpoint'; readonly index: LogIndex }
   | { readonly kind: 'write' }
@@ -85,7 +90,10 @@ async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): 
   };
 }
 
-/** Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if one ends the difference, the path ends where the search has got to. */
+/**
+ * Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if
+ * one ends the difference, the path ends where the search has got to.
+ */
 async function differingPath(work: Work, pair: readonly NodeId[]): Promise<string | undefined> {
   if (work.partition.machine?.stateOutline === undefined) return undefined;
   let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
@@ -159,7 +167,9 @@ async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<
 
 export const earlierRelease = 'it runs an earlier release, which does not compare replicas';
 
-/** A replica answers within an election timeout, even if only to say that its sample is not ready. */
+/**
+ * A replica answers within an election timeout, even if only to say that its sample is not ready.
+ */
 function callDeadlineMs(replicas: Replicas): number {
   return nowMs(replicas) + replicas.settings.electionMs + replicas.settings.proposalTimeoutMs;
 }
@@ -210,7 +220,10 @@ export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
 /** The default time for one partition: its replicas read their whole state. */
 export const verifyMsMax = 120_000;
 
-/** The leader has this share of the caller's time, so that its answer arrives although a replica is slow. */
+/**
+ * The leader has this share of the caller's time, so that its answer arrives although a replica is
+ * slow.
+ */
 const leaderShare = 0.9;
 
 export interface CompareRequest {

@@ -1,4 +1,5 @@
-// A replica's side of a comparison: the replica pauses at the index that the leader names, and takes a digest or an outline of its state there.
+// A replica's side of a comparison: the replica pauses at the index that the leader names, and
+// takes a digest or an outline of its state there.
 
 import { createHash } from 'node:crypto';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
@@ -30,7 +31,9 @@ export const smallBytesMax = 4_194_304;
 export const samplingsMax = 8;
 /** Bytes of automatic digests per millisecond: about 2 % of a processor for typed state. */
 const automaticBytesPerMs = 1_024;
-/** Automatic digests may save up their share of the processor for this long, and spend it at once. */
+/**
+ * Automatic digests may save up their share of the processor for this long, and spend it at once.
+ */
 const savedMsMax = 60_000;
 const outlineBytesMax = 65_536;
 /** An empty piece of a digest stands for the work of this many bytes. */
@@ -38,20 +41,27 @@ const emptyPieceBytes = 65_536;
 const noDigest =
   'its state machine gives no digest at present: its keys are being moved, or it has a stateCodec and a large state';
 
-/** The id of the comparison that belongs to a checkpoint. Every replica begins its sample unasked. */
+/**
+ * The id of the comparison that belongs to a checkpoint. Every replica begins its sample unasked.
+ */
 export const checkpointComparisonId = 0;
 
 export interface SampleRequest {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
-  /** A repeated request has the same id. Another id looks at the state again, which a read may have changed. */
+  /**
+   * A repeated request has the same id. Another id looks at the state again, which a read may have
+   * changed.
+   */
   readonly comparisonId: number;
   readonly isOnlyIfSmall: boolean;
   /** Asks for an outline instead of a digest. */
   readonly focus: Uint8Array | undefined;
 }
 
-/** A release whose machines compute their digests in another way must give this topic another name. */
+/**
+ * A release whose machines compute their digests in another way must give this topic another name.
+ */
 export const sampleTopic: Topic<SampleRequest, Sample, Replicas> = {
   name: 'comparison.sample',
   request: record<SampleRequest>({
@@ -104,7 +114,10 @@ export function sampleOf(
   return sample;
 }
 
-/** Answers `pending` after an election timeout, and the caller asks again. So a call that gets no answer in time always means a node that does not respond. */
+/**
+ * Answers `pending` after an election timeout, and the caller asks again. So a call that gets no
+ * answer in time always means a node that does not respond.
+ */
 async function withinElection(replicas: Replicas, sample: Promise<Sample>): Promise<Sample> {
   const { promise: pending, resolve } = Promise.withResolvers<Sample>();
   const timer = replicas.settings.clock.setTimer(replicas.settings.electionMs, () =>
@@ -186,7 +199,11 @@ async function outlineOf(
   return isWhole ? Buffer.concat(pieces) : { kind: 'large' };
 }
 
-/** @param use returns whether it wants more pieces @returns whether `use` has wanted all pieces @throws StateStreamError */
+/**
+ * @param use returns whether it wants more pieces
+ * @returns whether `use` has wanted all pieces
+ * @throws StateStreamError
+ */
 async function readPieces(
   replicas: Replicas,
   source: unknown,

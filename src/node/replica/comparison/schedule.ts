@@ -1,5 +1,6 @@
-// When replicas are compared without being asked: at every checkpoint, and half a minute after a write while the state is small.
-// The leader begins a comparison. A follower that was left out, for example because it has restarted, asks for one.
+// When replicas are compared without being asked: at every checkpoint, and half a minute after a
+// write while the state is small. The leader begins a comparison. A follower that was left out, for
+// example because it has restarted, asks for one.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -14,7 +15,10 @@ import { checkpointComparisonId, sampleOf } from './sampling.ts';
 
 /** The time from a write to its comparison. A follower waits as long again before it asks. */
 export const comparisonDelayMs = 25_000;
-/** The time limit for a comparison of a small state. Replicas that are further behind are left out, and ask later. */
+/**
+ * The time limit for a comparison of a small state. Replicas that are further behind are left out,
+ * and ask later.
+ */
 const smallMsMax = 5_000;
 /** Comparisons after writes that a node runs at a time, and begins in one tick. */
 const runningMax = 64;
@@ -23,7 +27,8 @@ const runningMax = 64;
 export function noteChanged(replicas: Replicas, { id, machine, applying }: Partition): void {
   if (machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   const { due } = replicas.comparisons;
-  // Thousands of partitions that were never written would otherwise be compared after each election.
+  // Thousands of partitions that were never written would otherwise be compared after each
+  // election.
   if (applying.machineIndex === 0) return;
   const index = applying.lastApplied;
   const known = due.get(id);

@@ -1,5 +1,5 @@
-// What a replica makes of the verdict of a comparison: it remembers an agreement, and reports a difference until a later
-// comparison of the same nodes finds none.
+// What a replica makes of the verdict of a comparison: it remembers an agreement, and reports a
+// difference until a later comparison of the same nodes finds none.
 
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -83,7 +83,8 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
       observeMassEvent(replicas, { level: 'error', name: 'replicas-differ', fields });
     return;
   }
-  // The replicas that are equal now may have been equal before too, while a replica that has not answered still differs.
+  // The replicas that are equal now may have been equal before too, while a replica that has not
+  // answered still differs.
   const isUnanswered = (group: readonly NodeId[]): boolean =>
     !group.some((nodeId) => compared.includes(nodeId));
   if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))

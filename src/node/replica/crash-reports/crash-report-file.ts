@@ -1,6 +1,7 @@
-// The file format of crash reports (docs/internals/stored-formats.md#crash-reports): one JSON object per line. The first line
-// identifies the replica, and the second has the core's state before the recorded inputs. Then follow one line per
-// input, the state after them, and a checksum, which reveals truncated or changed files.
+// The file format of crash reports (docs/internals/stored-formats.md#crash-reports): one JSON
+// object per line. The first line identifies the replica, and the second has the core's state
+// before the recorded inputs. Then follow one line per input, the state after them, and a checksum,
+// which reveals truncated or changed files.
 
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -69,7 +70,8 @@ export function encodeCrashReport({ record, ...heading }: CrashReport): string {
 /**
  * Decodes the content of a crash report file.
  *
- * @throws EVIDENCE_MALFORMED it is not a crash report, has another version, or is truncated or changed
+ * @throws EVIDENCE_MALFORMED it is not a crash report, has another version, or is truncated or
+ *   changed
  */
 export function parseCrashReport(text: string): CrashReport {
   const lines = text.split('\n');
@@ -84,7 +86,8 @@ export function parseCrashReport(text: string): CrashReport {
     );
   }
   checkSeal(text, lines);
-  // The checksum does not prove that this library wrote the file, so check the structure that a replay relies on.
+  // The checksum does not prove that this library wrote the file, so check the structure that a
+  // replay relies on.
   const { format: _format, version: _version, config, ...report } = heading as Heading;
   const { begin } = parseLine(lines[1]) as { readonly begin?: CoreState };
   const { end } = parseLine(lines.at(-3)) as { readonly end?: CoreState };
@@ -140,8 +143,8 @@ function parseLine(line = ''): object {
 }
 
 /**
- * Whether valid JSON is nested deeper than this library writes it. Such a value can be parsed, but encoding or
- * comparing it would overflow the stack.
+ * Whether valid JSON is nested deeper than this library writes it. Such a value can be parsed, but
+ * encoding or comparing it would overflow the stack.
  */
 function isDeep(line: string): boolean {
   let levels = 0;
@@ -158,8 +161,8 @@ function malformed(message: string): KommanderError {
 }
 
 /**
- * Writes a crash report into `directory`, which is created if necessary, and removes the oldest files beyond the
- * limit.
+ * Writes a crash report into `directory`, which is created if necessary, and removes the oldest
+ * files beyond the limit.
  *
  * @returns the path of the file
  * @throws errors of the file system
@@ -176,7 +179,8 @@ export function writeCrashReport(directory: string, report: CrashReport): string
 }
 
 /**
- * Names start with the time. Keep the new file even if the wall clock was set back and it sorts first.
+ * Names start with the time. Keep the new file even if the wall clock was set back and it sorts
+ * first.
  */
 function removeOldest(directory: string, newName: string): void {
   const names = readdirSync(directory).filter((name) => namePattern.test(name));

@@ -1,4 +1,5 @@
-// Crash reports: when and where they are written, how many, what they contain, and that they can be replayed.
+// Crash reports: when and where they are written, how many, what they contain, and that they can be
+// replayed.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';

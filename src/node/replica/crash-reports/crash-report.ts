@@ -1,6 +1,7 @@
-// Crash reports. A replica writes one when an internal check fails; the simulator takes them too. A report contains
-// the last inputs of the core, its state before and after them, and the context that a replay needs, but none of the
-// application's data. The number of files is limited, and an error while writing one is only logged.
+// Crash reports. A replica writes one when an internal check fails; the simulator takes them too. A
+// report contains the last inputs of the core, its state before and after them, and the context
+// that a replay needs, but none of the application's data. The number of files is limited, and an
+// error while writing one is only logged.
 
 import { must } from '../../../base/assert.ts';
 import { releaseVersion } from '../../../base/release.ts';
@@ -15,13 +16,14 @@ import {
 } from './crash-report-file.ts';
 
 /**
- * Files that a node writes between two starts, so that a fault which stops a thousand replicas at once does not block
- * the node.
+ * Files that a node writes between two starts, so that a fault which stops a thousand replicas at
+ * once does not block the node.
  */
 const filesPerStartMax = 16;
 
 /**
- * Makes a crash report from a replica's current state. @param failure the reason why it stops, if it does
+ * Makes a crash report from a replica's current state. @param failure the reason why it stops, if
+ * it does
  */
 export function crashReportOf(
   replicas: Replicas,

@@ -1,5 +1,5 @@
-// Finds the place in a log for an index that a consumer has kept, and refuses an index from a history that this cluster does not
-// continue (`shared/formats/gaps.ts`).
+// Finds the place in a log for an index that a consumer has kept, and refuses an index from a
+// history that this cluster does not continue (`shared/formats/gaps.ts`).
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +7,10 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { storedIndex } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 
-/** A feed may begin in the future. In a cluster with gaps, a feed that begins further ahead than this is from another cluster. */
+/**
+ * A feed may begin in the future. In a cluster with gaps, a feed that begins further ahead than
+ * this is from another cluster.
+ */
 export const aheadEntriesMax = 4_294_967_296;
 
 /** A node may have dropped a merged partition that its peers still serve. */
@@ -27,7 +30,10 @@ export function isFarAhead({ gaps, raft }: Log, index: LogIndex): boolean {
   return index > lastIndex + aheadEntriesMax;
 }
 
-/** The error has no `firstIndex`: what the consumer has built is wrong, so the consumer must not just continue at a later entry. */
+/**
+ * The error has no `firstIndex`: what the consumer has built is wrong, so the consumer must not
+ * just continue at a later entry.
+ */
 export function otherHistory(partitionId: PartitionId, fromIndex: LogIndex): KommanderError {
   return new KommanderError(
     `index ${fromIndex} of partition ${partitionId} follows entries that were lost when this cluster was restored or recovered; discard what was built from them, read the state, then continue from there`,

@@ -1,5 +1,5 @@
-// Serves the applied part of this node's logs in pages, to its own feeds and to those of peers. Nothing is kept for a feed
-// between two pages.
+// Serves the applied part of this node's logs in pages, to its own feeds and to those of peers.
+// Nothing is kept for a feed between two pages.
 
 import {
   block,
@@ -41,12 +41,18 @@ export interface PageRequest {
 export type PageAnswer =
   /** Consecutive from `fromIndex`; empty if none came in time. */
   | { readonly kind: 'page'; readonly entries: readonly Entry[] }
-  /** This node lacks the entry and does not expect it, or its disk does not answer. `firstIndex`: where its log begins, if it has one. */
+  /**
+   * This node lacks the entry and does not expect it, or its disk does not answer. `firstIndex`:
+   * where its log begins, if it has one.
+   */
   | { readonly kind: 'missing'; readonly firstIndex: LogIndex | undefined };
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;
-  /** Whether to wait for as long as the replica follows a leader, which keeps idle feeds cheap. False for a peer, which must get its answer in time. */
+  /**
+   * Whether to wait for as long as the replica follows a leader, which keeps idle feeds cheap.
+   * False for a peer, which must get its answer in time.
+   */
   readonly isPatient: boolean;
 }
 
@@ -103,7 +109,11 @@ export async function servePage(
   return entries === undefined ? missing : { kind: 'page', entries };
 }
 
-/** Reads applied entries from a disk that may hang; undefined if the entries have not come after `waitMs`. @throws ABORTED, WAL_CORRUPT */
+/**
+ * Reads applied entries from a disk that may hang; undefined if the entries have not come after
+ * `waitMs`.
+ * @throws ABORTED, WAL_CORRUPT
+ */
 export async function storedPage(
   replicas: Replicas,
   partition: Partition,
@@ -148,7 +158,10 @@ export function withLog(replicas: Replicas, partitionId: PartitionId): Partition
   return log.lastIndex > 0 || progress.has(id) ? partition : undefined;
 }
 
-/** Resolves when the replica applies an entry or stops, or after `waitMs`. @throws QUEUE_FULL, ABORTED */
+/**
+ * Resolves when the replica applies an entry or stops, or after `waitMs`.
+ * @throws QUEUE_FULL, ABORTED
+ */
 export async function untilApplied(
   replicas: Replicas,
   partition: Partition,

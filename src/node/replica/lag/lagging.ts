@@ -1,4 +1,5 @@
-// What follows when a replica lags: which calls the leader serves instead, and what the calls that stay here must wait for. `surveys.ts` decides whether a replica lags.
+// What follows when a replica lags: which calls the leader serves instead, and what the calls that
+// stay here must wait for. `surveys.ts` decides whether a replica lags.
 
 import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/index.ts';
@@ -28,7 +29,10 @@ export function defersToLeader(replicas: Replicas, partition: Partition): boolea
   return isLagging(partition) && isBehind(partition) && mayAskLeader(replicas, partition);
 }
 
-/** Whether another node leads, or is yet to be found, and could be called. A stopped replica reports its failure instead. */
+/**
+ * Whether another node leads, or is yet to be found, and could be called. A stopped replica reports
+ * its failure instead.
+ */
 export function mayAskLeader(replicas: Replicas, partition: Partition): boolean {
   if (partition.raft.role === Role.leader || partition.stopped !== undefined) return false;
   const leader = leaderNode(replicas, partition);
@@ -49,7 +53,10 @@ export function needsSurvey(partition: Partition): boolean {
   return isLagging(partition) || isBehind(partition);
 }
 
-/** Notes how far the leader is. Heartbeats do not tell: they name only what the follower has acknowledged. */
+/**
+ * Notes how far the leader is. Heartbeats do not tell: they name only what the follower has
+ * acknowledged.
+ */
 export function noteLeaderPosition(
   replicas: Replicas,
   partition: Partition,
@@ -63,7 +70,10 @@ export function noteLeaderPosition(
   watch(replicas, partition);
 }
 
-/** Notes that a peer has served a caller in this replica's place, so that no later read here shows an older state. */
+/**
+ * Notes that a peer has served a caller in this replica's place, so that no later read here shows
+ * an older state.
+ */
 export function noteShown(replicas: Replicas, partition: Partition, index: LogIndex): void {
   if (index <= partition.lag.shownIndex || !hasReplica(partition)) return;
   partition.lag.shownIndex = index;

@@ -1,5 +1,7 @@
-// Decides which replicas lag: those that have not applied what a peer had applied an election timeout before. The cause does
-// not matter: the disk, the state machine, a restore or a backlog. The measure is a peer, not the commit index, so load that slows all replicas alike makes none of them lag. Peers are asked only after a committed entry has waited here for an election timeout.
+// Decides which replicas lag: those that have not applied what a peer had applied an election
+// timeout before. The cause does not matter: the disk, the state machine, a restore or a backlog.
+// The measure is a peer, not the commit index, so load that slows all replicas alike makes none of
+// them lag. Peers are asked only after a committed entry has waited here for an election timeout.
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -21,9 +23,15 @@ import { cannotStore, committedIndex } from './lagging.ts';
 export const lagLimits = {
   /** Election timeouts for the answer of a peer. */
   answerElections: 2,
-  /** Verdicts after which lag counts against the whole node, although the replica still applies entries. */
+  /**
+   * Verdicts after which lag counts against the whole node, although the replica still applies
+   * entries.
+   */
   lastingVerdicts: 10,
-  /** Verdicts between two offers of the leadership. An offer that is not taken holds up writes for an election timeout. */
+  /**
+   * Verdicts between two offers of the leadership. An offer that is not taken holds up writes for
+   * an election timeout.
+   */
   offerVerdicts: 4,
   /** Above the partitions of the largest cluster. */
   partitionsMax: 1_048_576,
@@ -66,13 +74,19 @@ interface Position {
 
 interface Survey {
   readonly positions: ReadonlyMap<Partition, Position[]>;
-  /** This node had shown its trouble to others before it asked them. So of nodes that get into trouble together, the last one to ask sees the trouble of all. */
+  /**
+   * This node had shown its trouble to others before it asked them. So of nodes that get into
+   * trouble together, the last one to ask sees the trouble of all.
+   */
   readonly wasTroubled: boolean;
   /** One of the peers stores, and has no lasting lag. */
   hasSoundPeer: boolean;
 }
 
-/** Called at every tick. Time is counted in ticks, so that a node that stood still does not take its replicas for lagging. */
+/**
+ * Called at every tick. Time is counted in ticks, so that a node that stood still does not take its
+ * replicas for lagging.
+ */
 export function tickSurveys(replicas: Replicas): void {
   const { lag } = replicas;
   if (replicas.node.tickCount < lag.dueTick) return;
@@ -183,7 +197,10 @@ function acquit(replicas: Replicas, partition: Partition): void {
   if (hasCaughtUp) observeMassEvent(replicas, { level: 'info', name: 'replica-caught-up', fields });
 }
 
-/** A leader answers the nodes without a replica, and those that lag. So a leader that lags makes way for a voter that is ahead. */
+/**
+ * A leader answers the nodes without a replica, and those that lag. So a leader that lags makes way
+ * for a voter that is ahead.
+ */
 function offerLeadership(
   replicas: Replicas,
   partition: Partition,

@@ -1,5 +1,6 @@
-// Gives up the leadership when this node makes no progress although its heartbeats still arrive (hazards 14 and 26): its
-// event loop was blocked, or its disk does not respond, is full or has failed.
+// Gives up the leadership when this node makes no progress although its heartbeats still arrive
+// (hazards 14 and 26): its event loop was blocked, or its disk does not respond, is full or has
+// failed.
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
@@ -13,15 +14,16 @@ import { guard, markDirty } from '../turns.ts';
 import { transferTo } from './handing-over.ts';
 
 /**
- * After a disk failure, transfers the leadership of every partition that this node leads. Without that, the
- * partitions would have no leader for an election timeout. The successor campaigns as after any transfer, so it can
- * win only with the entries that a quorum has.
+ * After a disk failure, transfers the leadership of every partition that this node leads. Without
+ * that, the partitions would have no leader for an election timeout. The successor campaigns as
+ * after any transfer, so it can win only with the entries that a quorum has.
  */
 export function handOverAll(replicas: Replicas): void {
   for (const partition of replicas.partitions.values()) {
     if (!isLeading(replicas, partition)) continue;
     const { raft } = partition;
-    // During a readmission, the group also has the member's former replica id, which no node answers to.
+    // During a readmission, the group also has the member's former replica id, which no node
+    // answers to.
     const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
     if (successor === undefined) continue;
     const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
@@ -31,8 +33,8 @@ export function handOverAll(replicas: Replicas): void {
       to: successor,
       term: raft.currentTerm,
     } as const;
-    // The message follows the entries in the bulk lane: a successor without them could lose the election to a voter that
-    // has more.
+    // The message follows the entries in the bulk lane: a successor without them could lose the
+    // election to a voter that has more.
     replicas.peers.outbox.queue(peer, Lane.bulk, {
       kind: 'raft',
       partitionId: partition.id,
@@ -43,7 +45,10 @@ export function handOverAll(replicas: Replicas): void {
   replicas.peers.outbox.flush();
 }
 
-/** Called at every tick. After one election timeout of a stalled disk, a successor is asked; after two, the leader steps down. */
+/**
+ * Called at every tick. After one election timeout of a stalled disk, a successor is asked; after
+ * two, the leader steps down.
+ */
 export function yieldIfStalled(replicas: Replicas, latenessMs: number): void {
   const {
     stall,
@@ -74,8 +79,9 @@ export function yieldIfStalled(replicas: Replicas, latenessMs: number): void {
 }
 
 /**
- * Called at every tick. A leader with a full disk still serves reads, so it stays until another node takes over. It does not
- * know which voters have room, so it tries one after the other; a node whose disk is full too does not respond.
+ * Called at every tick. A leader with a full disk still serves reads, so it stays until another
+ * node takes over. It does not know which voters have room, so it tries one after the other; a node
+ * whose disk is full too does not respond.
  */
 export function transferWhileFull(replicas: Replicas): void {
   const { offers } = replicas.stall;

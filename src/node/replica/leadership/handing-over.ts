@@ -1,4 +1,5 @@
-// Hands the leadership of many partitions to other nodes, before this node closes or rebuilds a replica.
+// Hands the leadership of many partitions to other nodes, before this node closes or rebuilds a
+// replica.
 
 import { successors, transferLeadership } from '../../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
@@ -11,7 +12,10 @@ import { guard, markDirty, sendMessage } from '../turns.ts';
 
 const pollMs = 5;
 
-/** Transfers at a time. Thousands of elections at once would block the peers until they lose their own leaderships. */
+/**
+ * Transfers at a time. Thousands of elections at once would block the peers until they lose their
+ * own leaderships.
+ */
 export const transfersMax = 256;
 
 /** Resolves when other nodes lead these partitions, or after two election timeouts. */
@@ -70,8 +74,9 @@ export async function until(
 }
 
 /**
- * Tells the successor again to campaign. A successor ignores the message while it has a change of the members to apply, such as its own
- * promotion, and writes would wait until the transfer is given up. Called at every tick.
+ * Tells the successor again to campaign. A successor ignores the message while it has a change of
+ * the members to apply, such as its own promotion, and writes would wait until the transfer is
+ * given up. Called at every tick.
  */
 export function repeatHandOver(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;

@@ -1,4 +1,5 @@
-// The one search for the leader of a partition, and the calls to it. Only this file writes `leadership.found`.
+// The one search for the leader of a partition, and the calls to it. Only this file writes
+// `leadership.found`.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -10,7 +11,8 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { noLeader } from './errors.ts';
 
 /**
- * Calls the partition's leader, with a topic that others refuse with NOT_LEADER. Each peer is tried at most once.
+ * Calls the partition's leader, with a topic that others refuse with NOT_LEADER. Each peer is tried
+ * at most once.
  *
  * @throws NO_LEADER, and as `callPeer`
  */
@@ -27,8 +29,8 @@ export function callLeader<Request, Response>(
 }
 
 /**
- * Asks the likely leader, then the node that a refusal names or else any other, until one answers. A node that takes itself for the
- * leader asks only itself.
+ * Asks the likely leader, then the node that a refusal names or else any other, until one answers.
+ * A node that takes itself for the leader asks only itself.
  *
  * @param untried the peers that may be asked, each at most once; the search uses up this list
  * @param ask rejects with NOT_LEADER to let the search go on

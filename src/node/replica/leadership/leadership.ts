@@ -95,7 +95,8 @@ export function submitTransfer(
 }
 
 /**
- * Whether the leader has recently heard from the replica. A quorum check resets `isRecentlyActive`, so right after a check every replica counts as heard.
+ * Whether the leader has recently heard from the replica. A quorum check resets `isRecentlyActive`,
+ * so right after a check every replica counts as heard.
  */
 function isHeardOf(replicas: Replicas, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
   const isJustChecked =

@@ -1,4 +1,5 @@
-// How entries, splits and merges change a ledger. Nothing here looks at a clock or an option, so all replicas agree.
+// How entries, splits and merges change a ledger. Nothing here looks at a clock or an option, so
+// all replicas agree.
 
 import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
@@ -16,9 +17,15 @@ import {
 } from '../state/ledger.ts';
 import { ticketName } from './ticket-names.ts';
 
-/** Decisions that a ledger remembers. Forgetting a decision early is safe, because a ticket that is not open cannot be decided again. */
+/**
+ * Decisions that a ledger remembers. Forgetting a decision early is safe, because a ticket that is
+ * not open cannot be decided again.
+ */
 export const decidedMax = 16_384;
-/** Bytes of results in a ledger. Above this limit, the largest and then the oldest results are dropped; their receipts stay. */
+/**
+ * Bytes of results in a ledger. Above this limit, the largest and then the oldest results are
+ * dropped; their receipts stay.
+ */
 export const resultBytesMax = 33_554_432;
 
 type Applied = Pick<Receipt, 'place' | 'results'>;
@@ -33,7 +40,8 @@ export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): R
       throughIndex: index,
     };
   }
-  // A ledger that is ahead of the log has had this entry. A caller may still wait for its receipt, so the entry is applied to a scratch ledger.
+  // A ledger that is ahead of the log has had this entry. A caller may still wait for its receipt,
+  // so the entry is applied to a scratch ledger.
   const changed = index > ledger.index ? ledger : newLedger();
   changed.index = index;
   switch (content.kind) {
@@ -113,7 +121,8 @@ function expire(ledger: Ledger, { throughIndex, throughStamp }: Expiry, place: E
 }
 
 /**
- * The ledger of one half of a split. Both halves keep all receipts, because a write need not name its key.
+ * The ledger of one half of a split. Both halves keep all receipts, because a write need not name
+ * its key.
  *
  * @param split `range` goes to the target
  */
@@ -149,7 +158,8 @@ export function absorb(ledger: Ledger, source: Ledger, index: LogIndex): void {
   ledger.forgottenStamp = Math.max(ledger.forgottenStamp, source.forgottenStamp);
   const own = [...ledger.decided.values()];
   const taken = receiptsOf(source).map((receipt) => ({ ...receipt, sinceIndex: index }));
-  // If there are too many decisions, the oldest of both ledgers must go, so all receipts are added again by age.
+  // If there are too many decisions, the oldest of both ledgers must go, so all receipts are added
+  // again by age.
   for (const receipt of own) forget(ledger, receipt);
   for (const receipt of [...own, ...taken].sort((a, b) => a.place.timestamp - b.place.timestamp))
     keep(ledger, receipt);
@@ -174,7 +184,10 @@ export function keep(ledger: Ledger, given: Receipt): void {
   forget(ledger, oldest);
 }
 
-/** The receipt of the later of two writes of a session. It stands for both writes, so it has the higher stamp, which `forgottenStamp` takes when the receipt is forgotten. */
+/**
+ * The receipt of the later of two writes of a session. It stands for both writes, so it has the
+ * higher stamp, which `forgottenStamp` takes when the receipt is forgotten.
+ */
 function successor(former: Receipt, given: Receipt): Receipt {
   if (former.id === undefined || given.id === undefined) return given;
   const stamp = Math.max(former.id.stamp, given.id.stamp);

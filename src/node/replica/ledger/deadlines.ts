@@ -1,4 +1,6 @@
-// Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on the monotonic clock holds in either case, but begins anew at a restart.
+// Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was
+// corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on
+// the monotonic clock holds in either case, but begins anew at a restart.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
@@ -6,7 +8,10 @@ import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/ledger.ts';
 
-/** Without a correction, a ticket's age counts only from this multiple of its life, because monotonic clocks run at different rates. */
+/**
+ * Without a correction, a ticket's age counts only from this multiple of its life, because
+ * monotonic clocks run at different rates.
+ */
 const ageMargin = 1.25;
 
 /** When this node first saw the ticket; now, if it has not. */

@@ -1,4 +1,6 @@
-// The leader proposes an expiry when a ticket has passed its deadline or receipts are old enough. The age of a receipt is measured on the monotonic clock, from when this replica first had it. So neither a wall clock that jumps nor a restart makes a receipt expire early.
+// The leader proposes an expiry when a ticket has passed its deadline or receipts are old enough.
+// The age of a receipt is measured on the monotonic clock, from when this replica first had it. So
+// neither a wall clock that jumps nor a restart makes a receipt expire early.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Expiry, LedgerRequest } from '../../shared/index.ts';
@@ -50,7 +52,11 @@ function review(replicas: Replicas, partition: Partition, ledger: Ledger): void 
   });
 }
 
-/** An expiry also ends every ticket whose deadline is before the expiry's timestamp. After a correction of the time, these may be the wrong tickets: the overdue ones are then rolled back one by one, and the receipts wait. */
+/**
+ * An expiry also ends every ticket whose deadline is before the expiry's timestamp. After a
+ * correction of the time, these may be the wrong tickets: the overdue ones are then rolled back one
+ * by one, and the receipts wait.
+ */
 function dueRequests(
   replicas: Replicas,
   ledger: Ledger,

@@ -1,4 +1,6 @@
-// Tells a repetition of a write from another write with the same idempotency key. The order of the properties of JSON makes no difference. Earlier releases compare a checksum of the bytes, so that checksum is stored for as long as a member may run an earlier release.
+// Tells a repetition of a write from another write with the same idempotency key. The order of the
+// properties of JSON makes no difference. Earlier releases compare a checksum of the bytes, so that
+// checksum is stored for as long as a member may run an earlier release.
 
 import { crc32 } from 'node:zlib';
 import { encodeShared } from '../../../base/codec.ts';

@@ -1,4 +1,7 @@
-// Finds the JSON object or array at the end of some data, such as a typed command or a value of the key-value store, and hashes it without regard to white space and the order of properties. Numbers and strings count as they are spelt, because parsing would make large numbers equal. Receipts store the hash, so it must never change.
+// Finds the JSON object or array at the end of some data, such as a typed command or a value of the
+// key-value store, and hashes it without regard to white space and the order of properties. Numbers
+// and strings count as they are spelt, because parsing would make large numbers equal. Receipts
+// store the hash, so it must never change.
 
 export interface JsonTail {
   /** The offset of the opening bracket. */
@@ -22,7 +25,10 @@ interface Level {
   sum: number;
 }
 
-/** Undefined if the data does not end with JSON. The data is read backwards, so what comes before the JSON does not matter. */
+/**
+ * Undefined if the data does not end with JSON. The data is read backwards, so what comes before
+ * the JSON does not matter.
+ */
 export function jsonTail(data: Uint8Array): JsonTail | undefined {
   const levels: Level[] = [];
   let hash = seed;
@@ -58,7 +64,10 @@ function isEscaped(data: Uint8Array, at: number): boolean {
   return (at - first) % 2 === 1;
 }
 
-/** Mixes well enough that a sum of hashes changes when values change places. The constants are those of MurmurHash3. */
+/**
+ * Mixes well enough that a sum of hashes changes when values change places. The constants are those
+ * of MurmurHash3.
+ */
 function folded(hash: number, word: number): number {
   const half = Math.imul(hash ^ word, 0x85eb_ca6b);
   const whole = Math.imul(half ^ (half >>> 13), 0xc2b2_ae35);

@@ -1,4 +1,6 @@
-// The leader decides what it appends for a request: the request itself, or an entry without effect. It judges by the applied ledger, so a request waits while the log may hold an entry about the same session or ticket that is not applied yet.
+// The leader decides what it appends for a request: the request itself, or an entry without effect.
+// It judges by the applied ledger, so a request waits while the log may hold an entry about the
+// same session or ticket that is not applied yet.
 
 import { checkUpgraded } from '../../peers/index.ts';
 import type { Expiry, LedgerEntry, LedgerRequest, WriteId } from '../../shared/index.ts';
@@ -80,7 +82,8 @@ function judgeDecision(
   { kind, ticket, decision }: Extract<LedgerRequest, { readonly kind: 'decide' }>,
 ): LedgerEntry {
   const open = ledger.open.get(ticket);
-  // Even this answer goes through the log, because a leader that was deposed may not have heard of the ticket.
+  // Even this answer goes through the log, because a leader that was deposed may not have heard of
+  // the ticket.
   if (open === undefined) return { kind: 'recallDecision', ticket };
   if (isOverdue(replicas, open, replicas.time.hybrid.now()))
     return { kind, ticket, decision: 'expired', ...noCommands };
@@ -132,7 +135,10 @@ export function endClaim(ledger: Ledger, entry: LedgerEntry): void {
     countSession(ledger, entry.id.session, -1);
 }
 
-/** Called when claimed entries were not appended after all. The leader starts over, as in a new term. */
+/**
+ * Called when claimed entries were not appended after all. The leader starts over, as in a new
+ * term.
+ */
 export function dropClaims({ ledger }: Partition): void {
   if (ledger !== undefined) ledger.fenceTerm = 0;
 }

@@ -34,7 +34,10 @@ function bytesOf(ledger: Ledger): Uint8Array {
   return new Uint8Array(Buffer.concat([...encodeLedger(ledger)]));
 }
 
-/** @returns the ledger, and for each pause the records that it had and the bytes that it had been given */
+/**
+ * @returns the ledger, and for each pause the records that it had and the bytes that it had been
+ *   given
+ */
 function decoded(bytes: Uint8Array, pieceBytes: number, byteLength = bytes.length) {
   const decoding = decodeLedger(bytes.subarray(0, pieceBytes), byteLength);
   const pauses: { readonly count: number; readonly end: number }[] = [];

@@ -44,10 +44,16 @@ interface Input {
   sliceBytes: number;
 }
 
-/** Yields the growing ledger at each pause, and takes the next piece of the part then, if there is one left. */
+/**
+ * Yields the growing ledger at each pause, and takes the next piece of the part then, if there is
+ * one left.
+ */
 type Decoding<Result> = Generator<Ledger, Result, Uint8Array | undefined>;
 
-/** The most entries that a `Map` can hold. The limits of a ledger are far lower, but a merge adds two ledgers. */
+/**
+ * The most entries that a `Map` can hold. The limits of a ledger are far lower, but a merge adds
+ * two ledgers.
+ */
 export const tableSizeMax = 16_777_216;
 
 export const receiptCodec: Codec<Receipt> = record<Receipt>({
@@ -81,7 +87,10 @@ const headCodec = versioned(
   }),
 );
 
-/** Bytes that are encoded or decoded before the node may answer its peers again. A ticket or receipt is not divided. */
+/**
+ * Bytes that are encoded or decoded before the node may answer its peers again. A ticket or receipt
+ * is not divided.
+ */
 export const sliceBytesMin = 262_144;
 
 /** The ledger as it is now, in pieces that are encoded when they are asked for. */
@@ -101,7 +110,8 @@ export function encodeLedger(ledger: Ledger): Iterable<Uint8Array> {
 }
 
 /**
- * Decodes a part that arrives in pieces, so that the part is never in memory as a whole. Open tickets keep views of the pieces.
+ * Decodes a part that arrives in pieces, so that the part is never in memory as a whole. Open
+ * tickets keep views of the pieces.
  *
  * @param byteLength of the whole part
  * @throws MalformedBytesError
@@ -137,7 +147,10 @@ function* slicesOf<Value>(
   }
 }
 
-/** The format has no lengths of records, so a value that the end of a piece has cut is read again with more bytes. */
+/**
+ * The format has no lengths of records, so a value that the end of a piece has cut is read again
+ * with more bytes.
+ */
 function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): Decoding<Value> {
   if (input.sliceBytes >= sliceBytesMin) yield* pause(input, ledger);
   for (;;) {
@@ -151,7 +164,8 @@ function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): D
       if (!(error instanceof MalformedBytesError) || input.laterBytes === 0) throw error;
     }
     const rest = reader.bytes.subarray(start);
-    // Each attempt has twice the bytes of the one before, so all attempts together cost at most twice the last one.
+    // Each attempt has twice the bytes of the one before, so all attempts together cost at most
+    // twice the last one.
     const wantedBytes = Math.min(Math.max(1, rest.byteLength), input.laterBytes);
     while (input.pieces.reduce((sum, { length }) => sum + length, 0) < wantedBytes) {
       const hasPiece = yield* pause(input, ledger);

@@ -1,4 +1,5 @@
-// Keeps a replica's ledger in step with its state machine: through applied entries, snapshots, splits and merges.
+// Keeps a replica's ledger in step with its state machine: through applied entries, snapshots,
+// splits and merges.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -76,7 +77,8 @@ export async function restoreLedger(
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
-  // The old receipts go first, so that memory need not hold both sets. Nothing is judged or stored by them before the restore has ended.
+  // The old receipts go first, so that memory need not hold both sets. Nothing is judged or stored
+  // by them before the restore has ended.
   partition.ledger?.writes.clear();
   partition.ledger?.decided.clear();
   partition.ledger = await storedLedger(replicas, partition, descriptor);
@@ -150,7 +152,8 @@ export async function storedLedger(
 async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
-  // The piece is copied, because the state machine will get views of it while the store may still own it.
+  // The piece is copied, because the state machine will get views of it while the store may still
+  // own it.
   const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
   let ledger: Ledger | undefined;
   for (let step = decoding.next(); step.done !== true; ) {

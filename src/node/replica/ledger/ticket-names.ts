@@ -1,11 +1,15 @@
-// The name of a ticket. It is unique, and tells any node in which partition the ticket is, whatever was split or merged.
+// The name of a ticket. It is unique, and tells any node in which partition the ticket is, whatever
+// was split or merged.
 
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { badArgument } from '../../shared/index.ts';
 import type { EntryPlace } from '../state/ledger.ts';
 
-/** The timestamp sets the name apart from that of a ticket with the same index in a cluster that was restored from a backup. */
+/**
+ * The timestamp sets the name apart from that of a ticket with the same index in a cluster that was
+ * restored from a backup.
+ */
 export function ticketName(
   { partitionId, index, timestamp }: EntryPlace,
   hash: number | undefined,
@@ -13,7 +17,10 @@ export function ticketName(
   return `t${partitionId}-${index}-${timestamp.toString(36)}${hash === undefined ? '' : `-${hash}`}`;
 }
 
-/** Where a ticket is: with the owner of its hash, or without a hash in its partition. @throws INVALID_ARGUMENT */
+/**
+ * Where a ticket is: with the owner of its hash, or without a hash in its partition.
+ * @throws INVALID_ARGUMENT
+ */
 export function homeOfTicket(ticket: unknown): {
   readonly partitionId: PartitionId;
   readonly hash: number | undefined;

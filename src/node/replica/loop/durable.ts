@@ -31,7 +31,8 @@ export function handleDurable(replicas: Replicas, request: StorageRequest): void
 }
 
 function deliver(replicas: Replicas, partition: Partition, response: Message): void {
-  // The election timer starts when the vote is durable, so that a slow disk does not shorten the campaign.
+  // The election timer starts when the vote is durable, so that a slow disk does not shorten the
+  // campaign.
   const isVote = response.type === 'requestVoteResponse' && !response.preVote && !response.rejected;
   if (isVote) restartElectionTimer(partition.raft);
   if (!('to' in response) || response.to === partition.raft.id) {

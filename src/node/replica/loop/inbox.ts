@@ -98,9 +98,7 @@ function canTake(replicas: Replicas, partition: Partition, message: PeerMessage)
   return !isDiskFull(replicas) || !needsStorage(message);
 }
 
-/**
- * Entries, snapshots and votes must become durable. Heartbeats and reads pass on a full disk.
- */
+/** Entries, snapshots and votes must become durable. Heartbeats and reads pass on a full disk. */
 function needsStorage({ type }: PeerMessage): boolean {
   switch (type) {
     case 'appendEntries':

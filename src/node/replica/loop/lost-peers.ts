@@ -1,5 +1,5 @@
-// Ends what is under way with a peer whose connection was lost, or that was removed from the cluster. A failure is noticed
-// once, by the transport; all partitions learn of the failure here.
+// Ends what is under way with a peer whose connection was lost, or that was removed from the
+// cluster. A failure is noticed once, by the transport; all partitions learn of the failure here.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { reportUnreachable } from '../../../raft/raft.ts';

@@ -1,4 +1,5 @@
-// Opens the partitions of a node with their state machines: the stored partitions at the start, and new partitions while the node runs.
+// Opens the partitions of a node with their state machines: the stored partitions at the start, and
+// new partitions while the node runs.
 
 import { invalidOption } from '../../../base/errors.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -19,7 +20,10 @@ import { LogPages, type PageSource } from '../state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
 
-/** Opens a partition of the store. @throws INVALID_OPTION, and what the option `stateMachine` throws */
+/**
+ * Opens a partition of the store.
+ * @throws INVALID_OPTION, and what the option `stateMachine` throws
+ */
 export function openStoredPartition(replicas: Replicas, stored: StoredPartition): Partition {
   const partition = openOne(replicas, stored, replicas.owner.machineFor(stored.partitionId));
   registerPartition(replicas, partition);

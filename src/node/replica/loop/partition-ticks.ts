@@ -1,4 +1,6 @@
-// What a tick does for the partitions. A tick visits only the watched partitions. Whatever touches a partition makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
+// What a tick does for the partitions. A tick visits only the watched partitions. Whatever touches
+// a partition makes it watched, and it stays watched while its core needs ticks or a caller has a
+// deadline.
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -64,7 +66,10 @@ function takesTick(replicas: Replicas, partition: Partition): boolean {
   return !awaitsPromise(replicas, partition);
 }
 
-/** A campaign starts with a durable vote for the own replica, so no campaign starts while the disk cannot store the vote. */
+/**
+ * A campaign starts with a durable vote for the own replica, so no campaign starts while the disk
+ * cannot store the vote.
+ */
 function canVote(replicas: Replicas, partition: Partition): boolean {
   return !cannotStore(replicas) && !isQueueFull(replicas, partition);
 }
@@ -98,7 +103,8 @@ function needsTimer(replicas: Replicas, partition: Partition): boolean {
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
-  // A partition without a replica needs ticks until it has forgotten its leader, and until `control/partitions/strays.ts` has found its data.
+  // A partition without a replica needs ticks until it has forgotten its leader, and until
+  // `control/partitions/strays.ts` has found its data.
   if (hearsLeader(replicas, { raft })) return true;
   return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isEmptied;
 }

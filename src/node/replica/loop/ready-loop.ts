@@ -1,6 +1,7 @@
-// The node's main loop. A turn collects the work of all partitions that may have some: one batch for the log store, one
-// frame per peer and lane, committed entries for the state machines. Disk and network work while entries are applied. A
-// turn starts after input has arrived, and as soon as a write to disk has ended.
+// The node's main loop. A turn collects the work of all partitions that may have some: one batch
+// for the log store, one frame per peer and lane, committed entries for the state machines. Disk
+// and network work while entries are applied. A turn starts after input has arrived, and as soon as
+// a write to disk has ended.
 
 import { hasReady, takeReady } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
@@ -24,12 +25,15 @@ import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 
 /**
- * Applied entries and storage requests without a sync create more work, which the same turn handles. After this many rounds, the turn ends anyway, so that new input is read.
+ * Applied entries and storage requests without a sync create more work, which the same turn
+ * handles. After this many rounds, the turn ends anyway, so that new input is read.
  */
 const turnRoundsMax = 8;
 
 /**
- * Sockets send, and the store syncs, only after a turn. So a backlog of at least this many committed entries waits for a later turn, at most `postponedTurnsMax` times. Other nodes then work while this node applies the backlog.
+ * Sockets send, and the store syncs, only after a turn. So a backlog of at least this many
+ * committed entries waits for a later turn, at most `postponedTurnsMax` times. Other nodes then
+ * work while this node applies the backlog.
  */
 const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;

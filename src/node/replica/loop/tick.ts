@@ -1,4 +1,5 @@
-// The order of what a tick of the node's timer does for the replicas, while the node is running or closing.
+// The order of what a tick of the node's timer does for the replicas, while the node is running or
+// closing.
 
 import { tickComparisons } from '../comparison/schedule.ts';
 import { tickSurveys } from '../lag/surveys.ts';
@@ -17,7 +18,10 @@ import { tickPartitions } from './partition-ticks.ts';
 
 /** Ticks between two writes of commit indexes that wait for an idle disk. */
 const lazyFlushTicks = 20;
-/** Lets time pass for Raft: heartbeats, elections, and the pulses that stand in for the heartbeats of sleeping partitions. */
+/**
+ * Lets time pass for Raft: heartbeats, elections, and the pulses that stand in for the heartbeats
+ * of sleeping partitions.
+ */
 export function tickCores(replicas: Replicas): void {
   reviewExchanges(replicas);
   sendOverdueNotices(replicas);
@@ -26,7 +30,10 @@ export function tickCores(replicas: Replicas): void {
   sendPulses(replicas);
 }
 
-/** Continues the work in the background. @param latenessMs by which the timer has missed this tick */
+/**
+ * Continues the work in the background.
+ * @param latenessMs by which the timer has missed this tick
+ */
 export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
   const { tickCount } = replicas.node;
   if (tickCount % replicas.settings.electionTicks === 0) {

@@ -1,7 +1,7 @@
-// Membership changes of a partition (dissertation 4.1 to 4.3). A request can change several nodes at once, by joint
-// consensus. Any node accepts a request and forwards it to the leader like a write (`proposals/`); the leader appends the
-// entry. The caller waits until the group has left the joint configuration. The core decides which changes are
-// allowed at the moment.
+// Membership changes of a partition (dissertation 4.1 to 4.3). A request can change several nodes
+// at once, by joint consensus. Any node accepts a request and forwards it to the leader like a
+// write (`proposals/`); the leader appends the entry. The caller waits until the group has left the
+// joint configuration. The core decides which changes are allowed at the moment.
 
 import { must } from '../../../base/assert.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
@@ -40,8 +40,8 @@ const kinds = {
 } as const;
 
 /**
- * Creates the request for a membership change. A caller of the kind `membership` is answered once this node has applied
- * the change and the group has left the joint configuration.
+ * Creates the request for a membership change. A caller of the kind `membership` is answered once
+ * this node has applied the change and the group has left the joint configuration.
  *
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE
  */
@@ -122,7 +122,8 @@ function requestRefusal(
 }
 
 /**
- * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new replica because the lost one had caught up. @returns the node that the plan is mistaken about
+ * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new
+ * replica because the lost one had caught up. @returns the node that the plan is mistaken about
  */
 function mistakenForVoter(
   replicas: Replicas,
@@ -139,8 +140,8 @@ function mistakenForVoter(
 }
 
 /**
- * A planner knows only which nodes it reaches. @returns the voters that lack the present members, if no majority would
- * remain without them once others have lost their votes
+ * A planner knows only which nodes it reaches. @returns the voters that lack the present members,
+ * if no majority would remain without them once others have lost their votes
  */
 function neededButBehind(
   replicas: Replicas,

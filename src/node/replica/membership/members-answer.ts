@@ -1,5 +1,8 @@
-// Answers who the members of a partition are, and which learners have caught up. Only the leader knows both, and it
-// answers after a quorum has confirmed that it leads. The request is sent like a proposal, so that the asking node needs no replica, and peers of earlier releases refuse the request instead of ignoring it. The answer travels in the details of a refusal, the only place for a result in that format.
+// Answers who the members of a partition are, and which learners have caught up. Only the leader
+// knows both, and it answers after a quorum has confirmed that it leads. The request is sent like a
+// proposal, so that the asking node needs no replica, and peers of earlier releases refuse the
+// request instead of ignoring it. The answer travels in the details of a refusal, the only place
+// for a result in that format.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
@@ -36,7 +39,10 @@ export interface LeaderAnswer {
   readonly returning: readonly NodeId[];
   /** These are the members at this index. */
   readonly index: LogIndex;
-  /** No change is pending, and a quorum has stored that these members are committed. False unless the request has `settles`. */
+  /**
+   * No change is pending, and a quorum has stored that these members are committed. False unless
+   * the request has `settles`.
+   */
   readonly isSettled: boolean;
   readonly rosterVersion: number;
 }
@@ -62,7 +68,9 @@ export function decodeMembersRequest(bytes: Uint8Array): MembersRequest {
   return { settles: reader.choice([false, true]), successor: reader.text() || undefined };
 }
 
-/** @throws NOT_LEADER, QUEUE_FULL, READ_TIMEOUT, ABORTED and what stopped the replica or the node */
+/**
+ * @throws NOT_LEADER, QUEUE_FULL, READ_TIMEOUT, ABORTED and what stopped the replica or the node
+ */
 export function answerAsLeader(
   replicas: Replicas,
   partition: Partition,
@@ -100,8 +108,9 @@ function follow(
   const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
   if (transferee !== undefined) transferLeadership(raft, transferee);
   if (!settles || settlingIndex(partition) !== undefined) return;
-  // A replica that acknowledges this entry has stored the commit index that came with it. Otherwise, the remaining
-  // voters could restart with former members, and wait for the votes of nodes that are gone.
+  // A replica that acknowledges this entry has stored the commit index that came with it.
+  // Otherwise, the remaining voters could restart with former members, and wait for the votes of
+  // nodes that are gone.
   if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
   membership.settling = {
     term: raft.currentTerm,
@@ -162,7 +171,8 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     learners,
     caughtUp,
     readmitting: readmitted,
-    // Earlier releases do not send `returning`. The readmission of a former learner is over after one step.
+    // Earlier releases do not send `returning`. The readmission of a former learner is over after
+    // one step.
     returning: isNodeList(returning)
       ? returning
       : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),

@@ -1,8 +1,8 @@
-// Decides the next step of a readmission in one group (dissertation 4.2.1, 4.3); pure functions. One joint change
-// demotes the former replica to a learner and adds the new one as a learner. When the new one has caught up, it
-// becomes a voter, and the former one is removed. Until then, the former replica stays as a learner that no node
-// answers for. Its presence is the only record that the new one is to become a voter, and it is enough for a new
-// leader to continue.
+// Decides the next step of a readmission in one group (dissertation 4.2.1, 4.3); pure functions.
+// One joint change demotes the former replica to a learner and adds the new one as a learner. When
+// the new one has caught up, it becomes a voter, and the former one is removed. Until then, the
+// former replica stays as a learner that no node answers for. Its presence is the only record that
+// the new one is to become a voter, and it is enough for a new leader to continue.
 
 import { isFormerOf, isRemoved, type Roster } from '../../../cluster/roster.ts';
 import { type ConfChange, ConfChangeKind, Transition } from '../../../raft/conf-change.ts';
@@ -14,7 +14,10 @@ export function formerReplicas(conf: ConfState, present: ReplicaId): ReplicaId[]
   return membersOf(conf).filter((replica) => isFormerOf(present, replica));
 }
 
-/** Whether the member has lost its vote in a readmission, and is to get it back. Only such a member has several learners. */
+/**
+ * Whether the member has lost its vote in a readmission, and is to get it back. Only such a member
+ * has several learners.
+ */
 export function isReturning(
   { voters, learners }: Pick<ConfState, 'voters' | 'learners'>,
   present: ReplicaId,
@@ -46,7 +49,10 @@ export function nextReadmissionStep(
   return undefined;
 }
 
-/** Removes a replica of a node that has left the cluster. A leader that had not heard of the node's removal may have added the replica. */
+/**
+ * Removes a replica of a node that has left the cluster. A leader that had not heard of the node's
+ * removal may have added the replica.
+ */
 export function leftoverRemoval(conf: ConfState, roster: Roster): ConfChange | undefined {
   const replica = membersOf(conf).find((each) => isRemoved(roster, each));
   if (replica === undefined) return undefined;

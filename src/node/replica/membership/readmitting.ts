@@ -1,4 +1,5 @@
-// The leader's part in a readmission: it proposes the next step (`readmission-step.ts`) when the returning replica has caught up.
+// The leader's part in a readmission: it proposes the next step (`readmission-step.ts`) when the
+// returning replica has caught up.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
@@ -26,14 +27,17 @@ export function advanceReadmissions(replicas: Replicas, partition: Partition): v
   markDirty(replicas, partition);
 }
 
-/** Notes the index that learners must reach in order to have caught up. A leader also notes it when it falls asleep. */
+/**
+ * Notes the index that learners must reach in order to have caught up. A leader also notes it when
+ * it falls asleep.
+ */
 export function noteCommitIndex({ raft, membership }: Partition): void {
   membership.readmissionCommitIndex = raft.role === Role.leader ? raft.log.commitIndex : undefined;
 }
 
 /**
- * Whether a learner can become a voter without delaying writes: it is connected and has received, within one election
- * timeout, everything that was committed before (dissertation 4.2.1).
+ * Whether a learner can become a voter without delaying writes: it is connected and has received,
+ * within one election timeout, everything that was committed before (dissertation 4.2.1).
  */
 export function hasCaughtUp(
   replicas: Replicas,
@@ -45,7 +49,8 @@ export function hasCaughtUp(
   const nodeId = replicas.peers.nodeIds.get(replica);
   if (progress === undefined || nodeId === undefined || !isConnected(replicas.peers, nodeId))
     return false;
-  // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
+  // A voter that does not know the present members could not be elected, nor tell whose votes it
+  // needs.
   const neededIndex = Math.max(committedBefore, raft.confIndex);
   return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
 }

@@ -1,4 +1,5 @@
-// Warns of partitions with two voters. Their quorum is both of them, so they survive no failure, although they look redundant.
+// Warns of partitions with two voters. Their quorum is both of them, so they survive no failure,
+// although they look redundant.
 
 import { twoVotersAdvice, twoVotersIn } from '../../../base/wording.ts';
 import { isJoint } from '../../../raft/membership.ts';
@@ -8,12 +9,18 @@ import { hasReplica } from '../state/partition.ts';
 /** Partitions that the event names. */
 const namedMax = 16;
 
-/** The check waits for an election timeout without changes: the way from one voter to three, and a replayed log, pass through two. */
+/**
+ * The check waits for an election timeout without changes: the way from one voter to three, and a
+ * replayed log, pass through two.
+ */
 export function noteVotersChanged(replicas: Replicas): void {
   replicas.voterCheck.dueTick = replicas.node.tickCount + replicas.settings.electionTicks;
 }
 
-/** Called at every tick. The node warns once, and again only after a check has found no partition with two voters. */
+/**
+ * Called at every tick. The node warns once, and again only after a check has found no partition
+ * with two voters.
+ */
 export function checkVoters(replicas: Replicas): void {
   const { voterCheck } = replicas;
   if (voterCheck.dueTick === undefined || replicas.node.tickCount < voterCheck.dueTick) return;

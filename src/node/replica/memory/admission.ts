@@ -1,5 +1,6 @@
-// Refuses the writes that may add data while the node of any replica is short of memory. The caller's node decides, before the
-// write is in any queue: every node hears the notices, and the library's own entries never come this way.
+// Refuses the writes that may add data while the node of any replica is short of memory. The
+// caller's node decides, before the write is in any queue: every node hears the notices, and the
+// library's own entries never come this way.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
@@ -17,7 +18,10 @@ import type { Partition } from '../state/partition.ts';
 import { measureMemory } from './measuring.ts';
 import { holdsState } from './state-sizes.ts';
 
-/** A burst of writes may fill a small heap between two ticks, so memory is also measured after this many bytes. */
+/**
+ * A burst of writes may fill a small heap between two ticks, so memory is also measured after this
+ * many bytes.
+ */
 const measureAfterBytes = 262_144;
 /** The bytes that an entry is taken to need besides its data. */
 const entryBytes = 128;
@@ -41,13 +45,18 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
 
-/** Whether the write has taken effect already, so that its caller only wants to learn the outcome. */
+/**
+ * Whether the write has taken effect already, so that its caller only wants to learn the outcome.
+ */
 function isRepeated({ ledger }: Partition, { once }: Write): boolean {
   if (once?.idempotencyKey === undefined) return false;
   return hasReceipt(ledger, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
 }
 
-/** Makes the error for a write that adds data to the partition now; undefined if such a write is allowed. */
+/**
+ * Makes the error for a write that adds data to the partition now; undefined if such a write is
+ * allowed.
+ */
 export function refusalOf(
   replicas: Replicas,
   partition: Partition,

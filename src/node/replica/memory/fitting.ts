@@ -1,4 +1,5 @@
-// Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates how much memory the node needs.
+// Ends a restore, or the replay of the log at a start, just before it would abort the process, and
+// estimates how much memory the node needs.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
@@ -24,7 +25,10 @@ interface RestoreProgress {
   readonly byteLength: number;
 }
 
-/** Makes the function that is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
+/**
+ * Makes the function that is awaited before each piece that a state machine restores. The promise
+ * rejects with MEMORY_FULL.
+ */
 export function restorePacing(
   replicas: Replicas,
   partition: Partition,
@@ -38,8 +42,8 @@ export function restorePacing(
 }
 
 /**
- * How many entries a starting node may apply before it looks at its memory again: one for every two free MiB of its heap, because a
- * short command may add much.
+ * How many entries a starting node may apply before it looks at its memory again: one for every two
+ * free MiB of its heap, because a short command may add much.
  *
  * @throws MEMORY_FULL
  */
@@ -49,7 +53,10 @@ export function replayCountMax(replicas: Replicas, partition: Partition): number
   return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
 }
 
-/** Checks that there is room for the copy that a read or query gives its caller. @throws MEMORY_FULL */
+/**
+ * Checks that there is room for the copy that a read or query gives its caller.
+ * @throws MEMORY_FULL
+ */
 export function checkCopyFits(settings: NodeSettings, imminentBytes: number): void {
   const reading = readingOf(settings, imminentBytes);
   const reason = reading && exhaustedLimit(reading, imminentBytes);
@@ -67,7 +74,10 @@ function readingOf(settings: NodeSettings, imminentBytes: number): MemoryReading
   return memoryGuard ? memoryGauge?.read({ ...needs, phase: 'restoring' }) : undefined;
 }
 
-/** @returns undefined if the memory is not guarded @throws MEMORY_FULL the process has no room for more */
+/**
+ * @returns undefined if the memory is not guarded
+ * @throws MEMORY_FULL the process has no room for more
+ */
 function checkFits(
   replicas: Replicas,
   partition: Partition,

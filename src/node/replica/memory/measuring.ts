@@ -1,5 +1,6 @@
-// Measures a node's memory, decides whether it is full, and tells its peers. A full node repeats its notice, and a notice ends
-// with the connection or after a while, so a lost message never leaves a refusal behind.
+// Measures a node's memory, decides whether it is full, and tells its peers. A full node repeats
+// its notice, and a notice ends with the connection or after a while, so a lost message never
+// leaves a refusal behind.
 
 import { choice, list, nothing, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -17,7 +18,10 @@ import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
 import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
 
-/** Election timeouts for which a notice holds. A full node may stand still for several while it collects garbage. */
+/**
+ * Election timeouts for which a notice holds. A full node may stand still for several while it
+ * collects garbage.
+ */
 export const noticeElectionsMax = 15;
 
 type Notice = Pick<Shortage, 'limit' | 'limitBytes'> & {
@@ -39,7 +43,10 @@ export const shortageTopic: Topic<Notice | undefined, void, Replicas> = {
   answer: (replicas, notice, from) => noteShortage(replicas, from, notice),
 };
 
-/** Called at every tick. An idle node measures once per election timeout. @returns whether it has measured */
+/**
+ * Called at every tick. An idle node measures once per election timeout.
+ * @returns whether it has measured
+ */
 export function tickMemory(replicas: Replicas): boolean {
   const { memory, settings } = replicas;
   const { tickCount } = replicas.node;
@@ -75,7 +82,10 @@ function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
   return isRefusing && nearestLimit !== 'quota';
 }
 
-/** @param isRound whether to do also what costs too much for every tick: sum up thousands of partitions, and repeat a notice */
+/**
+ * @param isRound whether to do also what costs too much for every tick: sum up thousands of
+ *   partitions, and repeat a notice
+ */
 export function measureMemory(replicas: Replicas, isRound = false): void {
   const { memory, settings } = replicas;
   const before = memory.status;

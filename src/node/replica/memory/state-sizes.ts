@@ -7,19 +7,28 @@ import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isRunning, type Partition } from '../state/partition.ts';
 
-/** Machines that are asked in one measurement. An answer of a typed machine may take a tenth of a millisecond. */
+/**
+ * Machines that are asked in one measurement. An answer of a typed machine may take a tenth of a
+ * millisecond.
+ */
 export const askedMax = { awake: 8, all: 128 } as const;
 /** This many machines may need their spare heap together: as many as write snapshots at a time. */
 const sparesMax = 4;
 
-/** Whether the replica runs and keeps a state in memory. A machine with its own store counts only if it tells its size. */
+/**
+ * Whether the replica runs and keeps a state in memory. A machine with its own store counts only if
+ * it tells its size.
+ */
 export function holdsState(partition: Partition): boolean {
   const { id, machine } = partition;
   if (id === 0 || machine === undefined || !isRunning(partition)) return false;
   return machine.appliedIndex === undefined || machine.memoryUse !== undefined;
 }
 
-/** The approximate size of a snapshot; undefined if the size is not known, or there is no replica with a state machine. */
+/**
+ * The approximate size of a snapshot; undefined if the size is not known, or there is no replica
+ * with a state machine.
+ */
 export function stateBytesOf(replicas: Replicas, partition: Partition): number | undefined {
   const { machine, storage } = partition;
   if (machine === undefined || !hasReplica(partition)) return undefined;

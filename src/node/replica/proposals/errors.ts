@@ -1,5 +1,5 @@
-// The errors for writes that were rejected, had no effect or have an unknown outcome. `proposals.ts` decides which of
-// them applies.
+// The errors for writes that were rejected, had no effect or have an unknown outcome.
+// `proposals.ts` decides which of them applies.
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
@@ -93,7 +93,8 @@ export function timedOut(partition: Partition): KommanderError {
 }
 
 /**
- * The entries of a batch are sent one after the other, so another leader may have received only the first ones.
+ * The entries of a batch are sent one after the other, so another leader may have received only the
+ * first ones.
  */
 export function cutShort(partition: Partition): KommanderError {
   return outcomeUnknown(partition, 'another leader committed only the first entries of the batch');

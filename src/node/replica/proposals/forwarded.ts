@@ -1,4 +1,5 @@
-// Receives proposals that other nodes forward to this one, and the answers to those that this node has forwarded.
+// Receives proposals that other nodes forward to this one, and the answers to those that this node
+// has forwarded.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
@@ -65,7 +66,10 @@ export function handlePropose(
   }
 }
 
-/** Answers a request for the members (`membership/members-answer.ts`). @throws MalformedBytesError */
+/**
+ * Answers a request for the members (`membership/members-answer.ts`).
+ * @throws MalformedBytesError
+ */
 function answerMembers(
   replicas: Replicas,
   partition: Partition,
@@ -108,7 +112,8 @@ export function refuseStray(
 }
 
 /**
- * Repeats the checks of the forwarding node: an entry that this version cannot apply would stop every replica.
+ * Repeats the checks of the forwarding node: an entry that this version cannot apply would stop
+ * every replica.
  *
  * @throws MalformedBytesError
  */
@@ -182,7 +187,8 @@ export function handleProposeResponse(
     } else if (appended === undefined) {
       refuse(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
     } else if (firstIndex <= partition.applying.lastApplied) {
-      // The entries arrived from another leader before this response. They are applied, but their results are gone.
+      // The entries arrived from another leader before this response. They are applied, but their
+      // results are gone.
       const error = outcomeUnknown(partition, 'its result is no longer available');
       refuse(replicas, partition, proposal, error);
     } else awaitApplied(partition, proposal, firstIndex, appended.term);
@@ -243,7 +249,8 @@ function notForwarded(peer: NodeId, partitionId: PartitionId, isWhole: boolean):
 }
 
 /**
- * Fails the writes that `peer` has not answered after its connection was lost. They may have been appended.
+ * Fails the writes that `peer` has not answered after its connection was lost. They may have been
+ * appended.
  */
 export function failForwardsTo(replicas: Replicas, partition: Partition, peer: NodeId): void {
   const why = `the connection to the leader "${peer}" was lost`;

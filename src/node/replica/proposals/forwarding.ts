@@ -1,5 +1,7 @@
-// Sends proposals to the leader, and the leader's answers: the index and term of the first entry, or an error with its code.
-// Writes, checkpoints, readmissions and membership changes all go this way. A proposal is sent only once, because it may have been appended although the answer was lost. `forwarded.ts` receives the proposals and the answers.
+// Sends proposals to the leader, and the leader's answers: the index and term of the first entry,
+// or an error with its code. Writes, checkpoints, readmissions and membership changes all go this
+// way. A proposal is sent only once, because it may have been appended although the answer was
+// lost. `forwarded.ts` receives the proposals and the answers.
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
@@ -9,10 +11,16 @@ import type { Partition } from '../state/partition.ts';
 import type { Forwarded, PeerOrigin, Proposal } from '../state/proposals.ts';
 import { dropped } from './errors.ts';
 
-/** Entries that the writes of several callers may have in one message. The leader's queue must have room for all. */
+/**
+ * Entries that the writes of several callers may have in one message. The leader's queue must have
+ * room for all.
+ */
 export const sharedEntriesMax = 64;
 
-/** Forwards proposals in their order. Plain writes share messages, which the leader takes as it would take one list. */
+/**
+ * Forwards proposals in their order. Plain writes share messages, which the leader takes as it
+ * would take one list.
+ */
 export function forwardAll(
   replicas: Replicas,
   partition: Partition,
@@ -47,7 +55,10 @@ function isPlain({ systemType, request }: Proposal): boolean {
   return systemType === undefined && request === undefined;
 }
 
-/** Sends one message. Its callers wait for the leader's answer, then until their entries are applied. */
+/**
+ * Sends one message. Its callers wait for the leader's answer, then until their entries are
+ * applied.
+ */
 export function forward(replicas: Replicas, partition: Partition, forwarded: Forwarded): void {
   const { leader, proposals } = forwarded;
   const requestId = takeRequestId(replicas.node);
@@ -85,8 +96,8 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /**
- * Answers the node that has forwarded a proposal. The answer uses the bulk lane, ahead of the entries, so that node learns the index
- * before it applies the entry.
+ * Answers the node that has forwarded a proposal. The answer uses the bulk lane, ahead of the
+ * entries, so that node learns the index before it applies the entry.
  */
 export function answerForwarded(
   { peers }: Replicas,
@@ -104,7 +115,8 @@ export function answerRefusal(
   origin: PeerOrigin,
   error: KommanderError,
 ): void {
-  // An error that stops this node does not concern the caller: its write was not accepted, and it may try again.
+  // An error that stops this node does not concern the caller: its write was not accepted, and it
+  // may try again.
   const { code, message, details } = forwardedErrors.has(error.code) ? error : dropped(partition);
   answerForwarded(replicas, partition, origin, { refused: { code, message, details } });
 }

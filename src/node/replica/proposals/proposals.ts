@@ -1,6 +1,6 @@
-// Writes, from the caller into the leader's queue, and from the applied entry back to the caller. The entry that is applied at
-// a proposal's index decides its outcome: with the same term the write took effect, with another term it never will (§5.3,
-// log matching).
+// Writes, from the caller into the leader's queue, and from the applied entry back to the caller.
+// The entry that is applied at a proposal's index decides its outcome: with the same term the write
+// took effect, with another term it never will (§5.3, log matching).
 
 import { must } from '../../../base/assert.ts';
 import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -49,11 +49,12 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
   const entries = proposals.entries + proposal.entryCount;
   const bytes = proposals.bytes + proposal.bytes;
   const isOwn = proposal.systemType !== undefined;
-  // The queue of a busy partition is always full. Without this exemption the partition would get no checkpoint, and its members could not
-  // be changed.
+  // The queue of a busy partition is always full. Without this exemption the partition would get no
+  // checkpoint, and its members could not be changed.
   const isExempt = isOwn && proposals.systemCount < systemProposalsMax;
   const isFull = entries > queuedEntriesMax || bytes > queuedBytesMax;
-  // An empty queue takes a proposal of any size, since otherwise a valid batch could never be written.
+  // An empty queue takes a proposal of any size, since otherwise a valid batch could never be
+  // written.
   if (isFull && !isExempt && proposals.entries > 0) throw queueFull(replicas, partition);
   count(partition, proposal);
   proposals.queue.push(proposal);
@@ -61,7 +62,8 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
 }
 
 /**
- * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader, because this node may have no replica.
+ * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader,
+ * because this node may have no replica.
  *
  * @throws QUEUE_FULL
  */
@@ -119,7 +121,10 @@ export function rerouteQueue(replicas: Replicas, partition: Partition): void {
   forwardAll(replicas, partition, leaving, leader);
 }
 
-/** Keeps the proposal until its index is applied. A new leader may assign lower indexes than the one before. */
+/**
+ * Keeps the proposal until its index is applied. A new leader may assign lower indexes than the one
+ * before.
+ */
 export function awaitApplied(
   partition: Partition,
   proposal: Proposal,
@@ -195,7 +200,10 @@ function trySettle(
   return true;
 }
 
-/** A snapshot replaced the entries up to `index`. The outcome of writes among them is not known here. */
+/**
+ * A snapshot replaced the entries up to `index`. The outcome of writes among them is not known
+ * here.
+ */
 export function settleSkipped(partition: Partition, index: LogIndex): void {
   const { proposals } = partition;
   const skipped = proposals.pending.filter(({ firstIndex }) => firstIndex <= index);
@@ -204,7 +212,10 @@ export function settleSkipped(partition: Partition, index: LogIndex): void {
     fail(partition, proposal, outcomeUnknown(partition, 'a snapshot replaced its entry'));
 }
 
-/** Fails writes whose time is over, and those whose callers can turn to the leader because this replica lags. */
+/**
+ * Fails writes whose time is over, and those whose callers can turn to the leader because this
+ * replica lags.
+ */
 export function expireProposals(replicas: Replicas, partition: Partition): void {
   const { proposals } = partition;
   if (proposals.entries === 0) return;
@@ -224,7 +235,8 @@ export function expireProposals(replicas: Replicas, partition: Partition): void 
     const over = sent.filter(isOver);
     for (const { origin } of over)
       if (origin.kind !== 'peer' && !origin.wait.isSettled) origin.wait.fail(timedOut(partition));
-    // The message stays while one of its callers waits, because a proposal's position follows from the proposals before it.
+    // The message stays while one of its callers waits, because a proposal's position follows from
+    // the proposals before it.
     if (over.length < sent.length) continue;
     proposals.forwarded.delete(requestId);
     for (const proposal of sent) uncount(partition, proposal);
@@ -236,7 +248,10 @@ export function expireProposals(replicas: Replicas, partition: Partition): void 
   proposals.pending = proposals.pending.filter((proposal) => !isOver(proposal));
 }
 
-/** Fails all writes, because nothing more is applied here. @param refusal the error for writes that are only queued */
+/**
+ * Fails all writes, because nothing more is applied here.
+ * @param refusal the error for writes that are only queued
+ */
 export function failProposals(
   replicas: Replicas,
   partition: Partition,

@@ -1,4 +1,5 @@
-// A write of a caller whose arguments are checked (`calls/arguments.ts`), before it becomes a proposal.
+// A write of a caller whose arguments are checked (`calls/arguments.ts`), before it becomes a
+// proposal.
 
 import type { OutgoingPayload, WaitLimits } from '../../shared/index.ts';
 

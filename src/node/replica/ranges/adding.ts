@@ -22,7 +22,8 @@ export function addPartition(
   const stored = newStoredPartition(partitionId, members, index);
   const partition = replicas.loop.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
-  // The machine's own store may have outlived an earlier data directory, so nothing is applied before the index of that store is known.
+  // The machine's own store may have outlived an earlier data directory, so nothing is applied
+  // before the index of that store is known.
   if (partition.machine?.appliedIndex !== undefined)
     void holdApplying(replicas, partition, 'openingStore', () =>
       restoreBase(replicas, partition, undefined),

@@ -1,6 +1,7 @@
-// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to other nodes, or has left the map.
-// A replica that was moved away keeps its term, its vote and the end of its log. It may be added again under the same id, and a member
-// that is behind may ask for its vote, so it must not look like one that never had anything.
+// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to
+// other nodes, or has left the map. A replica that was moved away keeps its term, its vote and the
+// end of its log. It may be added again under the same id, and a member that is behind may ask for
+// its vote, so it must not look like one that never had anything.
 
 import { must } from '../../../base/assert.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -35,7 +36,10 @@ const emptiedData = encodeDescriptor({
   range: emptiedRange,
 });
 
-/** Fails the callers of a removed replica. That includes those who wait for a leader: no leader will turn to this replica. */
+/**
+ * Fails the callers of a removed replica. That includes those who wait for a leader: no leader will
+ * turn to this replica.
+ */
 export function dismissCallers(replicas: Replicas, partition: Partition): void {
   failCallersOfRemoved(replicas, partition);
   partition.leadership.waits.fail(noReplica(replicas, partition));
@@ -47,7 +51,10 @@ export function isAtRest({ raft, applying, snapshots, storage, retention }: Part
   return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
 }
 
-/** Leaves nothing of a removed replica but its term, its vote and the end of its log. The replica must be at rest. */
+/**
+ * Leaves nothing of a removed replica but its term, its vote and the end of its log. The replica
+ * must be at rest.
+ */
 export function emptyReplica(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
   const { lastApplied: index } = partition.applying;
@@ -71,7 +78,8 @@ export function dropRetired(replicas: Replicas): void {
     const isBusy =
       storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
     if (replicas.partitions.has(partition.id)) {
-      // The source of a merge may finish storing its final state, which spares the target a transfer.
+      // The source of a merge may finish storing its final state, which spares the target a
+      // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
@@ -101,7 +109,10 @@ function stopRetired(replicas: Replicas, partition: Partition): void {
   forgetLatest(partition);
 }
 
-/** Only a log with a sealed base can be kept for feeds, because it needs no other partition at a restart. */
+/**
+ * Only a log with a sealed base can be kept for feeds, because it needs no other partition at a
+ * restart.
+ */
 function hasSealedBase({ storage }: Partition): boolean {
   return storage.durableBase?.range?.sealedFor !== undefined;
 }

@@ -1,4 +1,7 @@
-// Keeps a partition from serving writes and reads that were routed by another version of its range. A request carries the version that its node knew. The leader compares that version with the applied one, and appends nothing while its log may hold a later one. So every entry belongs to the range that the partition has at the entry's index, and applying needs no check.
+// Keeps a partition from serving writes and reads that were routed by another version of its range.
+// A request carries the version that its node knew. The leader compares that version with the
+// applied one, and appends nothing while its log may hold a later one. So every entry belongs to
+// the range that the partition has at the entry's index, and applying needs no check.
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode } from '../../../base/codec.ts';
@@ -61,7 +64,8 @@ export function stepIn(entry: Entry): RangeStep | undefined {
 }
 
 /**
- * Appends a step on the leader. All checks are made here, because replicas apply the step without a condition.
+ * Appends a step on the leader. All checks are made here, because replicas apply the step without a
+ * condition.
  *
  * @throws PARTITION_BUSY
  */

@@ -1,4 +1,7 @@
-// Gives a new partition its first leader without waiting for an election timeout. After a split, the source's leader usually leads the new partition too. Otherwise one replica campaigns at once, and again while the others do not know the partition yet. If that replica fails, the usual timers take over.
+// Gives a new partition its first leader without waiting for an election timeout. After a split,
+// the source's leader usually leads the new partition too. Otherwise one replica campaigns at once,
+// and again while the others do not know the partition yet. If that replica fails, the usual timers
+// take over.
 
 import { campaign, inheritLeadership } from '../../../raft/raft.ts';
 import type { Term } from '../../../raft/types.ts';
@@ -12,7 +15,8 @@ import type { Sides } from './range-machine.ts';
 /** Called once the target's base is durable. @param term of the split's entry */
 export function leadAfterSplit(replicas: Replicas, { source, target }: Sides, term: Term): void {
   if (!isLeading(replicas, source) || !mayLead(replicas)) return;
-  // Only one process ever leads the source in the split's term, and that process applies the split once.
+  // Only one process ever leads the source in the split's term, and that process applies the split
+  // once.
   const isHeir = source.raft.currentTerm === term && target.raft.currentTerm === term;
   if (isHeir) guard(replicas, target, () => inheritLeadership(target.raft));
   else campaignEagerly(replicas, target);

@@ -1,4 +1,6 @@
-// Joins the source of a merge to its target on this node. The source's final state is on this node's disk: only then does the target's log take the entry of the merge (`screening.ts`), and the source is kept while a restart could need it.
+// Joins the source of a merge to its target on this node. The source's final state is on this
+// node's disk: only then does the target's log take the entry of the merge (`screening.ts`), and
+// the source is kept while a restart could need it.
 
 import { assert, must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';

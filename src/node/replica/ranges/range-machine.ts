@@ -20,7 +20,10 @@ interface MovedRange {
 
 const neededMethods = ['snapshot', 'restore', 'snapshotRange', 'restoreRange'] as const;
 
-/** Names the methods that the machine lacks for splits and merges, for a message; empty if it has all. */
+/**
+ * Names the methods that the machine lacks for splits and merges, for a message; empty if it has
+ * all.
+ */
 export function missingMethods(machine: StateMachine | undefined): string {
   const missing = neededMethods.filter((name) => machine?.[name] === undefined);
   return missing.map((name) => `${name}()`).join(' and ');
@@ -40,7 +43,10 @@ export async function replaceRange(
   }
 }
 
-/** Gives the target's machine the state that the source's has within `range`. @throws APPLY_FAILED */
+/**
+ * Gives the target's machine the state that the source's has within `range`.
+ * @throws APPLY_FAILED
+ */
 export async function copyRange(
   replicas: Replicas,
   { source, target }: Sides,
@@ -56,7 +62,10 @@ export async function copyRange(
   }
 }
 
-/** Empties the machine of a replica that this node has given up, and tells the application. @throws APPLY_FAILED */
+/**
+ * Empties the machine of a replica that this node has given up, and tells the application.
+ * @throws APPLY_FAILED
+ */
 export async function emptyMachine(replicas: Replicas, partition: Partition): Promise<void> {
   dropLedger(partition);
   await replaceRange(replicas, partition, { range: { fromHash: 0, endHash: hashEnd } });

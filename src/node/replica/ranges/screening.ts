@@ -1,4 +1,6 @@
-// Holds back the messages of a leader that this replica cannot take because of a split, a merge or its own removal. To Raft, these messages are late or lost. Where waiting does not help, the replica asks for a snapshot.
+// Holds back the messages of a leader that this replica cannot take because of a split, a merge or
+// its own removal. To Raft, these messages are late or lost. Where waiting does not help, the
+// replica asks for a snapshot.
 
 import { nothing, whole } from '../../../base/codec.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -19,7 +21,10 @@ import { sealedSource, stepIn } from './fence.ts';
 import { durableSeal } from './in-memory.ts';
 import { awaitedParent } from './splitting.ts';
 
-/** Decides what the core gets of an append: the whole message, its first entries, or nothing. @throws MalformedBytesError */
+/**
+ * Decides what the core gets of an append: the whole message, its first entries, or nothing.
+ * @throws MalformedBytesError
+ */
 export function screenAppend(
   replicas: Replicas,
   partition: Partition,
@@ -50,7 +55,10 @@ export function screenAppend(
     : { ...message, entries: [] };
 }
 
-/** Continues what has waited for the state of a split or merge. Called when a base or the seal of `partition` is durable. */
+/**
+ * Continues what has waited for the state of a split or merge. Called when a base or the seal of
+ * `partition` is durable.
+ */
 export function noteRangeStored(replicas: Replicas, partition: Partition): void {
   const targetId = durableSeal(replicas, partition)?.sealedFor;
   const target = targetId === undefined ? undefined : replicas.partitions.get(targetId);
@@ -87,7 +95,10 @@ function firstMergeWithoutSource(
   return undefined;
 }
 
-/** Holds an append back. @returns false once the log has ended at the same index for an election timeout */
+/**
+ * Holds an append back.
+ * @returns false once the log has ended at the same index for an election timeout
+ */
 function tryHold(
   replicas: Replicas,
   { ranging, raft }: Partition,
@@ -122,7 +133,8 @@ export const snapshotTopic: Topic<PartitionId, void, Replicas> = {
   answer(replicas, partitionId, from) {
     const partition = ledPartition(replicas, partitionId);
     const { raft, ranging, snapshots } = partition;
-    // The snapshot must be past the last merge, and past every entry that the replica can have from before it was added.
+    // The snapshot must be past the last merge, and past every entry that the replica can have from
+    // before it was added.
     const index = Math.max(ranging.sinceIndex, raft.confIndex);
     if ((snapshots.latest?.index ?? 0) < index) return wantSnapshotFrom(replicas, partition, index);
     guard(replicas, partition, () => offerSnapshot(raft, replicas.peers.replicaIds.get(from) ?? 0));

@@ -1,4 +1,7 @@
-// Makes the new partition of a split (the target) out of the state of this node's replica of the source. Either the state of the range becomes a snapshot, which the target installs as if a leader had sent it, or the state is copied in memory (`in-memory.ts`). The target's log continues from the index and term of the split.
+// Makes the new partition of a split (the target) out of the state of this node's replica of the
+// source. Either the state of the range becomes a snapshot, which the target installs as if a
+// leader had sent it, or the state is copied in memory (`in-memory.ts`). The target's log continues
+// from the index and term of the split.
 
 import { keyRange } from '../../../cluster/hash-ranges.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
@@ -43,7 +46,10 @@ interface SplitEntry {
 
 type Split = SplitEntry & Sides;
 
-/** Resolves when the source may forget the range: the target's state is safe here, or is not needed here. */
+/**
+ * Resolves when the source may forget the range: the target's state is safe here, or is not needed
+ * here.
+ */
 export async function seedTarget(
   replicas: Replicas,
   source: Partition,
@@ -75,7 +81,8 @@ function canSplitInMemory(replicas: Replicas, { source, target, entry }: Split):
 /** The target begins with a borrowed base, and stores its state while it serves. */
 async function seedInMemory(replicas: Replicas, split: Split): Promise<void> {
   const { source, target } = split;
-  // The source's commit index must be durable no later than the target's base: a restart that finds this base must apply the split again.
+  // The source's commit index must be durable no later than the target's base: a restart that finds
+  // this base must apply the split again.
   void enqueueCommit(replicas, source);
   const parts = [{ name: borrowedPart, byteLength: 0 }];
   guard(replicas, target, () =>
@@ -101,7 +108,8 @@ async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
   if (isHostStopped(replicas)) return;
   if (written !== undefined) {
     adoptSnapshot(target, written.stored.name);
-    // If the target's leader has sent a snapshot in the meantime, the core ignores this one, and the sweep removes it.
+    // If the target's leader has sent a snapshot in the meantime, the core ignores this one, and
+    // the sweep removes it.
     guard(replicas, target, () => seedLog(target.raft, baseOf(replicas, split, written)));
     sweepSnapshots(replicas, target);
   }
@@ -111,7 +119,10 @@ async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
   leadAfterSplit(replicas, split, split.entry.term);
 }
 
-/** Repeats a split at a start, because the target had not stored its state yet. The target keeps its log. */
+/**
+ * Repeats a split at a start, because the target had not stored its state yet. The target keeps its
+ * log.
+ */
 async function seedAgain(replicas: Replicas, split: Split): Promise<void> {
   const { source, target } = split;
   // A copy in memory needs no room on the disk.
@@ -124,7 +135,10 @@ async function seedAgain(replicas: Replicas, split: Split): Promise<void> {
   await enqueueCommit(replicas, source);
 }
 
-/** Frees the source of a split once the target has stored a base of its own. Called whenever a base is durable. */
+/**
+ * Frees the source of a split once the target has stored a base of its own. Called whenever a base
+ * is durable.
+ */
 export function noteTargetStored(replicas: Replicas, target: Partition): void {
   const source = replicas.ranges.splitSources.get(target);
   const { durableBase } = target.storage;
@@ -169,7 +183,8 @@ export function awaitedParent(replicas: Replicas, partition: Partition): Partiti
 }
 
 /**
- * Stores the state of the range as a snapshot. It tries until the disk takes the snapshot, because the source cannot apply further entries before.
+ * Stores the state of the range as a snapshot. It tries until the disk takes the snapshot, because
+ * the source cannot apply further entries before.
  *
  * @returns undefined if the snapshot is no longer needed
  */

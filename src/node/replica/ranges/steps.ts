@@ -1,5 +1,5 @@
-// Applies the entries by which a partition takes part in a split or merge. A restart applies them again, so each of them
-// can be repeated.
+// Applies the entries by which a partition takes part in a split or merge. A restart applies them
+// again, so each of them can be repeated.
 
 import { must } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
@@ -38,7 +38,8 @@ export async function tryApplyStep(
   const missing = missingMethods(machine);
   if (missing !== '') throw machineFailed(partition, `lacks ${missing} for a split or merge`);
   ranging.isChanging = true;
-  // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
+  // The step is committed, so its driver may continue while the replicas apply it. The fence holds
+  // writes until they have.
   settleApplied(partition, [stored], undefined);
   // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
@@ -47,7 +48,8 @@ export async function tryApplyStep(
   if (step.kind !== 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // A machine with its own store may have this step already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
-    // The index in a machine's own store does not show the step. So the commit index is stored first, and a restart applies the step again before anybody reads the state.
+    // The index in a machine's own store does not show the step. So the commit index is stored
+    // first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
     if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
     if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
@@ -66,12 +68,16 @@ export async function tryApplyStep(
   noteRange(ranging, { version: step.version, sealedFor, isEmptied: false }, stored.index);
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
-  // During a restart, a machine with its own store may already lack the keys of a later split, so `storeRanges` takes the snapshot later.
+  // During a restart, a machine with its own store may already lack the keys of a later split, so
+  // `storeRanges` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
   return !isHostStopped(replicas);
 }
 
-/** A merge waits for the stored state of its source, and a source is kept until its target has stored its own. */
+/**
+ * A merge waits for the stored state of its source, and a source is kept until its target has
+ * stored its own.
+ */
 function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): void {
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)
     noteRangeStored(replicas, partition);

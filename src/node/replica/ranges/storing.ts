@@ -1,16 +1,23 @@
-// Takes the snapshots that splits and merges still need: those of steps that were made in memory, and those that the disk has refused.
+// Takes the snapshots that splits and merges still need: those of steps that were made in memory,
+// and those that the disk has refused.
 
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
 import { securedVersion } from './fence.ts';
 import { dependentTarget } from './merging.ts';
 
-/** Schedules the snapshot after a step in memory. Writing it at once would slow the election and the writes that have waited. */
+/**
+ * Schedules the snapshot after a step in memory. Writing it at once would slow the election and the
+ * writes that have waited.
+ */
 export function storeSoon({ settings, ranges, node: { tickCount } }: Replicas): void {
   ranges.storeAtTick ??= tickCount + Math.ceil(settings.electionTicks / 4);
 }
 
-/** Called at every tick. It acts at the tick that `storeSoon` has set, and otherwise once per election timeout. */
+/**
+ * Called at every tick. It acts at the tick that `storeSoon` has set, and otherwise once per
+ * election timeout.
+ */
 export function storeRanges(replicas: Replicas, isRound: boolean): void {
   const { map } = replicas.cluster;
   const { partitions, ranges } = replicas;

@@ -1,4 +1,5 @@
-// What each consistency asks of a replica: which index it must have applied, as far as the replica can tell without a message. Any other read waits for the leader (`reads.ts`).
+// What each consistency asks of a replica: which index it must have applied, as far as the replica
+// can tell without a message. Any other read waits for the leader (`reads.ts`).
 
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
@@ -59,7 +60,10 @@ export function knownIndex(
   }
 }
 
-/** Whether the state is known to be at most `maxStalenessMs` old. Once it is half that old, a read in the background renews the proof. */
+/**
+ * Whether the state is known to be at most `maxStalenessMs` old. Once it is half that old, a read
+ * in the background renews the proof.
+ */
 function tryWithin(replicas: Replicas, partition: Partition, maxStalenessMs: number): boolean {
   const { currentAt } = partition.reads;
   if (currentAt === undefined) return false;
@@ -69,7 +73,10 @@ function tryWithin(replicas: Replicas, partition: Partition, maxStalenessMs: num
   return true;
 }
 
-/** Makes a linearizable read without a caller, one at a time. If it fails, a later caller's own read reports why. */
+/**
+ * Makes a linearizable read without a caller, one at a time. If it fails, a later caller's own read
+ * reports why.
+ */
 function refresh(replicas: Replicas, partition: Partition): void {
   const { reads } = partition;
   if (reads.refresh?.isSettled === false || !hasRoom(replicas, partition)) return;

@@ -1,4 +1,6 @@
-// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and the leader's commit index is a read index. Only lease reads ask for promises. docs/internals/raft.md#leases-and-bounded-reads has the argument.
+// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other
+// leader exists, and the leader's commit index is a read index. Only lease reads ask for promises.
+// docs/internals/raft.md#leases-and-bounded-reads has the argument.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { votersOf } from '../../../raft/membership.ts';
@@ -13,10 +15,16 @@ import type { Partition } from '../state/partition.ts';
 import type { Lease } from '../state/reads.ts';
 import { promiseMs, promiseMsMax, promiseTopic } from './promises.ts';
 
-/** The voters are asked at most this often within one lease, so that one lost request does not interrupt it. */
+/**
+ * The voters are asked at most this often within one lease, so that one lost request does not
+ * interrupt it.
+ */
 const renewalsPerLease = 3;
 
-/** Whether this replica holds a lease now. A leader whose lease is missing or aging asks for the next one. */
+/**
+ * Whether this replica holds a lease now. A leader whose lease is missing or aging asks for the
+ * next one.
+ */
 export function tryLease(replicas: Replicas, partition: Partition): boolean {
   if (!mayHoldLease(partition.raft)) return false;
   const lease = presentLease(replicas, partition);

@@ -1,5 +1,6 @@
-// A voter's side of a lease (dissertation 6.4.1): when its leader asks, the voter promises to help elect nobody for a while.
-// The promise is kept outside the core and in milliseconds, so nothing that shortens an election timeout can break it.
+// A voter's side of a lease (dissertation 6.4.1): when its leader asks, the voter promises to help
+// elect nobody for a while. The promise is kept outside the core and in milliseconds, so nothing
+// that shortens an election timeout can break it.
 
 import { record, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -47,7 +48,9 @@ export const promiseTopic: Topic<PromiseRequest, number, Replicas> = {
 };
 
 /**
- * Whether a message must be dropped, because it could make this replica vote for another one or for itself. The election after a transfer is let through: the leader has given up its lease, and that election has no pre-vote.
+ * Whether a message must be dropped, because it could make this replica vote for another one or for
+ * itself. The election after a transfer is let through: the leader has given up its lease, and that
+ * election has no pre-vote.
  */
 export function breaksPromise(
   replicas: Replicas,
@@ -59,7 +62,10 @@ export function breaksPromise(
   return (isForOther || isForSelf) && isPromised(replicas, partition);
 }
 
-/** Whether the election timer waits. A campaign would fail now, and the next one would be a whole timeout later. */
+/**
+ * Whether the election timer waits. A campaign would fail now, and the next one would be a whole
+ * timeout later.
+ */
 export function awaitsPromise(replicas: Replicas, partition: Partition): boolean {
   return partition.raft.leader === undefined && isPromised(replicas, partition);
 }
@@ -74,7 +80,10 @@ function isBefore(replicas: Replicas, untilMs: number | undefined): boolean {
   return untilMs !== undefined && nowMs(replicas) < untilMs;
 }
 
-/** Stores the length of a promise, which tells later starts how long to wait. One write serves all promises of all partitions. Never rejects. */
+/**
+ * Stores the length of a promise, which tells later starts how long to wait. One write serves all
+ * promises of all partitions. Never rejects.
+ */
 async function storeLength(
   replicas: Replicas,
   partition: Partition,

@@ -1,5 +1,6 @@
-// Reads that wait (dissertation 6.4). All reads that wait in one turn share one read-index request to the leader.
-// They succeed once this node has applied the returned index. A request without a response is repeated.
+// Reads that wait (dissertation 6.4). All reads that wait in one turn share one read-index request
+// to the leader. They succeed once this node has applied the returned index. A request without a
+// response is repeated.
 
 import { whole } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -47,7 +48,10 @@ export function submitLeaseRead(
   markDirty(replicas, partition);
 }
 
-/** Whether the state includes `index`. While a snapshot is being restored, the machine may have only a part of it. */
+/**
+ * Whether the state includes `index`. While a snapshot is being restored, the machine may have only
+ * a part of it.
+ */
 export function isReadable({ applying }: Partition, index: LogIndex | undefined): boolean {
   return index !== undefined && index <= applying.lastApplied && !isRestoring(applying);
 }
@@ -94,7 +98,8 @@ export function requestReadIndex(replicas: Replicas, partition: Partition): void
   const isByLease = leader !== undefined && peerHas(replicas.peers, leader, 'leases');
   const askedAt = isByLease ? undefined : momentOf(replicas.settings.clock);
   if (isByLease) askLeaseHolder(replicas, partition, leader, context);
-  // There is no leader, or it has too many requests. The next leader or the next tick leads to another attempt.
+  // There is no leader, or it has too many requests. The next leader or the next tick leads to
+  // another attempt.
   else if (readIndex(raft, context) === 'dropped') return;
   reads.nextContext += 1;
   reads.needsQuorum = false;

@@ -1,4 +1,6 @@
-// Decides where the log begins after a checkpoint. Most state machines are stored as a snapshot (`snapshots.ts`). Without a state machine, or with one that has its own store, only the ledger is stored, if there is one.
+// Decides where the log begins after a checkpoint. Most state machines are stored as a snapshot
+// (`snapshots.ts`). Without a state machine, or with one that has its own store, only the ledger is
+// stored, if there is one.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
@@ -27,7 +29,8 @@ export function takeCheckpoint(
   const { machine } = partition;
   const position = { index: entry.index, term: entry.term };
   if (machine === undefined) return markLogOnly(replicas, partition, entry);
-  // The base of a sealed partition must remain a snapshot, because the target of the merge reads that snapshot.
+  // The base of a sealed partition must remain a snapshot, because the target of the merge reads
+  // that snapshot.
   if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
     return markDurable(replicas, partition, position, machine);
   // Without `snapshot()`, a restart needs the whole log.
@@ -58,7 +61,10 @@ function markLogOnly(
   return storeLedger(replicas, partition, { index, term, confState, descriptor }, use);
 }
 
-/** Stores a snapshot that has only the ledger. The ledger records its own index, so it may be ahead of `place`. */
+/**
+ * Stores a snapshot that has only the ledger. The ledger records its own index, so it may be ahead
+ * of `place`.
+ */
 async function storeLedger(
   replicas: Replicas,
   partition: Partition,
@@ -77,7 +83,8 @@ async function storeLedger(
 }
 
 /**
- * For a state machine with its own store: moves the log's base up to what that store has made durable.
+ * For a state machine with its own store: moves the log's base up to what that store has made
+ * durable.
  */
 async function markDurable(
   replicas: Replicas,
@@ -90,12 +97,14 @@ async function markDurable(
   const clock = replicas.time.hybrid.now();
   const durableIndex = await durableIndexOf(partition, machine);
   if (durableIndex === undefined) return;
-  // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
+  // If the store has every entry given to the machine, the rest up to `position` does not concern
+  // the machine.
   const index =
     durableIndex >= givenIndex ? position.index : (storedIndex(partition.gaps, durableIndex) ?? 0);
   const term = termAt(log, index);
   const { applied: range, sinceIndex } = partition.ranging;
-  // The members and the range at `index` are unknown if they changed later. The next checkpoint moves the base then.
+  // The members and the range at `index` are unknown if they changed later. The next checkpoint
+  // moves the base then.
   if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
   const machineIndex = Math.min(givenIndex, durableIndex);
   const descriptor = { clock, machineIndex, range };
@@ -107,7 +116,8 @@ async function markDurable(
 }
 
 /**
- * The last entry that the machine's own store has made durable; undefined for a machine without a store.
+ * The last entry that the machine's own store has made durable; undefined for a machine without a
+ * store.
  *
  * @throws APPLY_FAILED `appliedIndex()` failed
  */

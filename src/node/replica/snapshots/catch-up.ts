@@ -1,4 +1,6 @@
-// A leader keeps its log for a follower that is catching up. Otherwise the next checkpoint would drop the entries that the follower lacks, and under steady writes the follower would get one snapshot after the other without ever catching up.
+// A leader keeps its log for a follower that is catching up. Otherwise the next checkpoint would
+// drop the entries that the follower lacks, and under steady writes the follower would get one
+// snapshot after the other without ever catching up.
 
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
@@ -9,9 +11,15 @@ import type { Partition } from '../state/partition.ts';
 import type { CatchUp } from '../state/snapshots.ts';
 import { lastSnapshotBytes } from './stored.ts';
 
-/** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */
+/**
+ * A follower may fall further behind by so many times the larger of `checkpointBytes` and the
+ * snapshot.
+ */
 const keptIntervalsMax = 8;
-/** Election timeouts for which a follower that catches up may be silent: restoring a large state may block its process. */
+/**
+ * Election timeouts for which a follower that catches up may be silent: restoring a large state may
+ * block its process.
+ */
 const silentElectionsMax = 30;
 /** Checkpoints whose place in the log is remembered. */
 const checkpointMarksMax = 64;
@@ -22,7 +30,10 @@ interface Need {
   readonly index: LogIndex;
 }
 
-/** Notes how many bytes had been applied at a checkpoint. The size of the kept log is estimated from these marks. */
+/**
+ * Notes how many bytes had been applied at a checkpoint. The size of the kept log is estimated from
+ * these marks.
+ */
 export function markCheckpoint({ retention, raft }: Partition, index: LogIndex): void {
   const { checkpointMarks: marks } = retention;
   while ((marks[1]?.index ?? Infinity) <= raft.log.compactedIndex) marks.shift();
@@ -50,7 +61,8 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
     const keptBytes = bytesAfter(partition, index);
     const isReceiving = progress.snapshotIndex !== undefined;
     const backlogBytes = isReceiving ? keptBytes : (former?.get(replicaId)?.backlogBytes ?? 0);
-    // The leader keeps no more bytes than its disk still has free: a follower is no reason to fill the disk.
+    // The leader keeps no more bytes than its disk still has free: a follower is no reason to fill
+    // the disk.
     const freeBytes = replicas.wal.space?.()?.freeBytes ?? Infinity;
     const bytesMax = Math.min(backlogBytes + growthBytesMax(replicas, partition), freeBytes);
     if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { heardAtTick, backlogBytes });

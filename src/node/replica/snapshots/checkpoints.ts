@@ -1,6 +1,7 @@
-// Schedules automatic checkpoints. Every replica counts what it has applied since the last checkpoint, so a new
-// leader knows when the next one is due. Only the leader proposes it; all replicas take the checkpoint when they
-// apply the entry. A node runs few checkpoints at a time, in the order in which the partitions became due.
+// Schedules automatic checkpoints. Every replica counts what it has applied since the last
+// checkpoint, so a new leader knows when the next one is due. Only the leader proposes it; all
+// replicas take the checkpoint when they apply the entry. A node runs few checkpoints at a time, in
+// the order in which the partitions became due.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { entryBytesOf } from '../../../raft/log.ts';
@@ -17,7 +18,8 @@ import { lastSnapshotBytes } from './stored.ts';
 /** Checkpoints that a node runs at a time; each may hold a whole state in memory. */
 const underWayMax = 2;
 /**
- * Election timeouts after which a proposed checkpoint with an unknown outcome no longer blocks others.
+ * Election timeouts after which a proposed checkpoint with an unknown outcome no longer blocks
+ * others.
  */
 const outcomeElectionTimeoutsMax = 60;
 
@@ -48,12 +50,14 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   const isLong =
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
-  // At most one byte of snapshot is written per byte of log, so a large state gets fewer checkpoints.
+  // At most one byte of snapshot is written per byte of log, so a large state gets fewer
+  // checkpoints.
   return isLong && bytes >= lastSnapshotBytes(partition);
 }
 
 /**
- * Marks the checkpoint as running when the state machine starts to produce its state, on leaders and followers.
+ * Marks the checkpoint as running when the state machine starts to produce its state, on leaders
+ * and followers.
  */
 export function beginCheckpoint(replicas: Replicas, partition: Partition): void {
   partition.checkpoints.isTaking = true;
@@ -82,7 +86,8 @@ function isSnapshotting({ checkpoints, snapshots }: Partition): boolean {
 export function proposeDueCheckpoints(replicas: Replicas): void {
   const { due, underWay } = replicas.checkpoints;
   for (const partition of underWay) {
-    // After this replica stopped or lost the leadership, the outcome may never arrive, and must not block other checkpoints.
+    // After this replica stopped or lost the leadership, the outcome may never arrive, and must not
+    // block other checkpoints.
     const isLost = partition.raft.role !== Role.leader || !partition.checkpoints.isProposed;
     if (partition.stopped !== undefined || (isLost && !isSnapshotting(partition))) {
       underWay.delete(partition);

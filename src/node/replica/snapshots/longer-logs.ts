@@ -1,4 +1,6 @@
-// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined late lacks entries that the other voters keep for a slow member. So before it sends a snapshot, the leader looks for a voter that has those entries, and lets that voter lead.
+// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined
+// late lacks entries that the other voters keep for a slow member. So before it sends a snapshot,
+// the leader looks for a voter that has those entries, and lets that voter lead.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -14,10 +16,15 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { LogSearch } from '../state/snapshots.ts';
 
-/** Election timeouts that the leader waits for the answers of the voters, and again for each transfer of the leadership. */
+/**
+ * Election timeouts that the leader waits for the answers of the voters, and again for each
+ * transfer of the leadership.
+ */
 const waitElections = 2;
 
-/** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
+/**
+ * Whether the leader must send no snapshot yet. It searches once for each term and missing entry.
+ */
 export function seeksLongerLog(replicas: Replicas, partition: Partition): boolean {
   const { raft, machine, snapshots } = partition;
   if (machine !== undefined || replicas.settings.logOnlyCompaction !== 'slowest') return false;
@@ -36,7 +43,10 @@ export function seeksLongerLog(replicas: Replicas, partition: Partition): boolea
   return !snapshots.search.isOver;
 }
 
-/** The highest entry that a member needs next and this log lacks. A voter that lacks this entry lacks the lower ones too. */
+/**
+ * The highest entry that a member needs next and this log lacks. A voter that lacks this entry
+ * lacks the lower ones too.
+ */
 function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
   let index = 0;
   for (const { nextIndex } of progress.values())

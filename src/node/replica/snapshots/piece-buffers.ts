@@ -15,8 +15,9 @@ export interface ReadPiece {
 }
 
 /**
- * Reads the piece at `offset` into a pooled buffer. Allocating a buffer per piece, at 64 MiB per second, makes the
- * garbage collector scan the whole heap several times a second, which blocks the event loop.
+ * Reads the piece at `offset` into a pooled buffer. Allocating a buffer per piece, at 64 MiB per
+ * second, makes the garbage collector scan the whole heap several times a second, which blocks the
+ * event loop.
  */
 export async function readPiece(
   idle: Uint8Array[],

@@ -1,5 +1,5 @@
-// Sends the pieces of a stored snapshot within the node's rate limit, for the leader (`sending.ts`) or for a
-// member that sends on its behalf (`serving.ts`). Those two decide which piece is next.
+// Sends the pieces of a stored snapshot within the node's rate limit, for the leader (`sending.ts`)
+// or for a member that sends on its behalf (`serving.ts`). Those two decide which piece is next.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../../base/assert.ts';
@@ -27,8 +27,8 @@ import {
 } from './stored.ts';
 
 /**
- * How much of the rate may be used in one burst. A long burst blocks the event loops and disks of both nodes, so
- * pieces are spaced evenly, and a late timer catches up only this much.
+ * How much of the rate may be used in one burst. A long burst blocks the event loops and disks of
+ * both nodes, so pieces are spaced evenly, and a late timer catches up only this much.
  */
 const burstMsMax = 10;
 
@@ -87,7 +87,10 @@ export function endTransfer(
   if (!transfer.isPumping) void closeReader(replicas, transfer);
 }
 
-/** Ends the transfers to `peer`, or all of them, after the connection was lost. The leader starts new ones after a reconnect. */
+/**
+ * Ends the transfers to `peer`, or all of them, after the connection was lost. The leader starts
+ * new ones after a reconnect.
+ */
 export function endOutgoingTransfers(replicas: Replicas, peer?: NodeId): void {
   for (const transfers of [replicas.snapshots.sends, replicas.snapshots.serves]) {
     for (const transfer of transfers.values())
@@ -182,8 +185,8 @@ function rateWaitMs(replicas: Replicas): number {
 }
 
 /**
- * Reports a stored snapshot that could not be read, and stops offering it, so that the next peer gets a new one. A read
- * error counts like a wrong checksum: a bad sector does not recover either.
+ * Reports a stored snapshot that could not be read, and stops offering it, so that the next peer
+ * gets a new one. A read error counts like a wrong checksum: a bad sector does not recover either.
  *
  * @throws `error` if it is not a read error
  */

@@ -1,11 +1,14 @@
-// The size of a typed state is known only after a snapshot. So a node with a quota asks for a checkpoint when the known size may be wrong enough to matter.
+// The size of a typed state is known only after a snapshot. So a node with a quota asks for a
+// checkpoint when the known size may be wrong enough to matter.
 
 import { instanceOf } from '../../../typed/machine.ts';
 import type { Replicas } from '../state/context.ts';
 
 /** A state near its quota is measured after this share of the quota was written to its log. */
 const writtenShareMin = 0.1;
-/** Election timeouts between two checkpoints of a node that refuses writes, while deletes arrive. */
+/**
+ * Election timeouts between two checkpoints of a node that refuses writes, while deletes arrive.
+ */
 const refusingElections = 5;
 
 /** Called when a tick has measured the memory. */

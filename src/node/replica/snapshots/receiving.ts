@@ -1,6 +1,7 @@
-// Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete and synced, the
-// core gets the complete message and installs it in order with appends. An unfinished file survives lost connections,
-// leader changes and restarts: a later transfer of the same bytes resumes it.
+// Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete
+// and synced, the core gets the complete message and installs it in order with appends. An
+// unfinished file survives lost connections, leader changes and restarts: a later transfer of the
+// same bytes resumes it.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
@@ -35,16 +36,18 @@ import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts
 /** Size limit of a snapshot that a node accepts. */
 const snapshotBytesMax = 1_099_511_627_776;
 /**
- * Snapshots that a node receives at a time; each has a file open. Leaders announce the others again later.
+ * Snapshots that a node receives at a time; each has a file open. Leaders announce the others again
+ * later.
  */
 const receivesMax = 64;
 /** Election timeouts without a piece or an announcement after which the file is closed. */
 const silentElectionsMax = 10;
 
 /**
- * Handles a leader's announcement of a snapshot. The leader sends the pieces once it knows how much of the snapshot
- * this replica already has. The caller has checked that the announcement's term is not older than the core's. An
- * announcement older than the current transfer comes from a deposed leader and is ignored.
+ * Handles a leader's announcement of a snapshot. The leader sends the pieces once it knows how much
+ * of the snapshot this replica already has. The caller has checked that the announcement's term is
+ * not older than the core's. An announcement older than the current transfer comes from a deposed
+ * leader and is ignored.
  *
  * @throws MalformedBytesError the announcement cannot be decoded
  */
@@ -62,7 +65,8 @@ export function beginSnapshotReceive(
   if (present !== undefined && message.term < present.message.term) return;
   const { index, data } = message.snapshot;
   if (index <= partition.raft.log.commitIndex || data.byteLength === 0) {
-    // Either the core already has these entries and says so, or the snapshot has no state and so no pieces follow.
+    // Either the core already has these entries and says so, or the snapshot has no state and so no
+    // pieces follow.
     stepPartition(replicas, partition, message);
     markDirty(replicas, partition);
     return;
@@ -105,7 +109,11 @@ export function beginSnapshotReceive(
   );
 }
 
-/** Whether the replica must wait for a later announcement. Until a quorum has stored the target of a split, the logs of the source are the only copies of that range, and no snapshot may replace them. */
+/**
+ * Whether the replica must wait for a later announcement. Until a quorum has stored the target of a
+ * split, the logs of the source are the only copies of that range, and no snapshot may replace
+ * them.
+ */
 function isTooEarly(
   { cluster: { map } }: Replicas,
   { id, raft }: Partition,
@@ -182,7 +190,8 @@ export function handleSnapshotPiece(
 ): void {
   const receive = partition.snapshots.receive;
   if (receive === undefined || receive.isOver || receive.writer === undefined) return;
-  // The sender does not matter: the complete file is checked against the checksum that the leader announced.
+  // The sender does not matter: the complete file is checked against the checksum that the leader
+  // announced.
   if (!isSame(receive.identity, item.snapshot)) return;
   const { bytes, offset } = item;
   // The piece is a duplicate.
@@ -231,7 +240,8 @@ async function receiveAll(
     const { name } = receive;
     const fields = { partitionId: partition.id, snapshot: name, error };
     replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
-    // Each attempt resends the whole snapshot, so give a full or failing disk time before the next one.
+    // Each attempt resends the whole snapshot, so give a full or failing disk time before the next
+    // one.
     if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(replicas);
     // A file that cannot be resumed would block every later attempt.
     await discarded(replicas, receive.writer?.discard() ?? replicas.wal.snapshots.remove(name));
@@ -242,8 +252,9 @@ async function receiveAll(
 }
 
 /**
- * Whether an earlier transfer received the complete snapshot without installing it, because the process ended or the
- * leader was deposed. Reads the whole file to verify it; a damaged one is removed and received again.
+ * Whether an earlier transfer received the complete snapshot without installing it, because the
+ * process ended or the leader was deposed. Reads the whole file to verify it; a damaged one is
+ * removed and received again.
  */
 async function isAlreadyReceived(
   replicas: Replicas,
@@ -339,7 +350,8 @@ function install(
     stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(replicas, partition);
   if (isNeeded(partition, name)) return;
-  // The core has not taken the snapshot: its leader was deposed, or the target of a split needs the log. The file stays, because the same bytes may be announced again.
+  // The core has not taken the snapshot: its leader was deposed, or the target of a split needs the
+  // log. The file stays, because the same bytes may be announced again.
   partition.snapshots.names.delete(name);
   partition.snapshots.draft = name;
   dropPassedDraft(replicas, partition);
@@ -355,7 +367,8 @@ export function endSnapshotReceive(partition: Partition): void {
 }
 
 /**
- * Removes the unfinished snapshot once the log starts at or after its index: no leader will send it again.
+ * Removes the unfinished snapshot once the log starts at or after its index: no leader will send it
+ * again.
  */
 export function dropPassedDraft(replicas: Replicas, partition: Partition): void {
   const { draft: name, receive } = partition.snapshots;

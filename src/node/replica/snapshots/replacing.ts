@@ -1,4 +1,5 @@
-// Replaces the state of a replica by a copy from another replica, for a rebuild. The log, the term and the vote stay.
+// Replaces the state of a replica by a copy from another replica, for a rebuild. The log, the term
+// and the vote stay.
 
 import type { LogIndex, Term } from '../../../raft/types.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
@@ -17,7 +18,10 @@ export interface CopiedState extends SnapshotDescriptor {
   readonly term: Term;
 }
 
-/** Writes a copy to the store, and holds it for the caller. @returns `copy` with the place where it is stored */
+/**
+ * Writes a copy to the store, and holds it for the caller.
+ * @returns `copy` with the place where it is stored
+ */
 export async function storeCopy(
   replicas: Replicas,
   partition: Partition,
@@ -39,8 +43,8 @@ export async function storeCopy(
 }
 
 /**
- * Restores a stored copy, while the applier pauses at its index. The base is durable before the old state is dropped, so a crash leaves
- * one of the two states whole.
+ * Restores a stored copy, while the applier pauses at its index. The base is durable before the old
+ * state is dropped, so a crash leaves one of the two states whole.
  */
 export async function replaceState(
   replicas: Replicas,

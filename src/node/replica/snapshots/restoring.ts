@@ -24,7 +24,12 @@ import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
 
-/** Queues a snapshot from the leader, which has replaced the log, behind everything that already waits to be applied. Restoring the snapshot before it is durable would be unsafe: a machine with its own store discards its old state, and after a crash the old log could not be replayed without that state. */
+/**
+ * Queues a snapshot from the leader, which has replaced the log, behind everything that already
+ * waits to be applied. Restoring the snapshot before it is durable would be unsafe: a machine with
+ * its own store discards its old state, and after a crash the old log could not be replayed without
+ * that state.
+ */
 export function enqueueRestore(replicas: Replicas, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
   enqueueUnit(replicas, partition, { kind: 'restore', snapshot });
@@ -32,7 +37,10 @@ export function enqueueRestore(replicas: Replicas, partition: Partition, snapsho
   settleSnapshotWait(replicas, partition);
 }
 
-/** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */
+/**
+ * Brings the ledger and the state machine to a snapshot that has replaced the log.
+ * @throws WAL_CORRUPT, APPLY_FAILED
+ */
 export async function restoreState(
   replicas: Replicas,
   partition: Partition,
@@ -126,11 +134,14 @@ export async function restoreBase(
   if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
-  // The index of the machine's own store does not show which ranges it has given or taken; only the lost log did.
+  // The index of the machine's own store does not show which ranges it has given or taken; only the
+  // lost log did.
   if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
   const neededIndex = descriptor?.machineIndex ?? 0;
-  // The machine's own store may lack the snapshot although its index is that of the snapshot. A store keeps its index when it is emptied because its replica moved away, and the index of a rebuilt store does not tell the old state from the new one.
+  // The machine's own store may lack the snapshot although its index is that of the snapshot. A
+  // store keeps its index when it is emptied because its replica moved away, and the index of a
+  // rebuilt store does not tell the old state from the new one.
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
   const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;

@@ -1,4 +1,8 @@
-// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds taken in this process, and followers that catch up, can keep more. A partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still lacks: the leader writes the index that all members have stored into the checkpoint entry, and every replica respects that index.
+// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds taken
+// in this process, and followers that catch up, can keep more. A partition without a state machine
+// has only its log, so there a checkpoint compacts no entry that a member still lacks: the leader
+// writes the index that all members have stored into the checkpoint entry, and every replica
+// respects that index.
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
@@ -48,8 +52,9 @@ function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIn
 }
 
 /**
- * The index up to which a checkpoint may compact a log without a state machine. With `logOnlyCompaction: 'slowest'`,
- * it is the index that every member had stored when the leader wrote the checkpoint.
+ * The index up to which a checkpoint may compact a log without a state machine. With
+ * `logOnlyCompaction: 'slowest'`, it is the index that every member had stored when the leader
+ * wrote the checkpoint.
  *
  * @throws MalformedBytesError
  */
@@ -60,8 +65,8 @@ export function membersIndex(replicas: Replicas, entry: Entry): LogIndex {
 }
 
 /**
- * Allows compaction after a checkpoint. Its base is already queued for the store, so a restart no longer needs the
- * log below it.
+ * Allows compaction after a checkpoint. Its base is already queued for the store, so a restart no
+ * longer needs the log below it.
  */
 export function allowCompaction(
   replicas: Replicas,
@@ -71,7 +76,8 @@ export function allowCompaction(
   const { retention } = partition;
   const { trailingEntries } = replicas.settings;
   const { membersIndex: storedIndex } = checkpoint;
-  // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the disk holds.
+  // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the
+  // disk holds.
   const trailingIndex = Math.min(
     checkpoint.index,
     Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(replicas, partition)),
@@ -100,7 +106,10 @@ export function compactBehindFollowers(replicas: Replicas): void {
   }
 }
 
-/** Removes the entries that are retained neither by the last checkpoint, nor by a hold, nor for a follower. */
+/**
+ * Removes the entries that are retained neither by the last checkpoint, nor by a hold, nor for a
+ * follower.
+ */
 function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   const { retention, raft } = partition;
   const allowedIndex = Math.min(
@@ -118,7 +127,8 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   }
   if (throughIndex <= raft.log.compactedIndex) return;
   enqueueBase(replicas, partition, { compactThroughIndex: throughIndex });
-  // The core drops the entries before the store does, so nothing reads an entry that is being removed.
+  // The core drops the entries before the store does, so nothing reads an entry that is being
+  // removed.
   compactLog(raft, throughIndex);
   partition.pages.clear();
   // A peer that installed this snapshot would miss the entries compacted after it.
@@ -126,8 +136,8 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * The lowest index of a snapshot being sent. The entries after it are kept: without them, the receiver would need
- * another snapshot as soon as it installed this one.
+ * The lowest index of a snapshot being sent. The entries after it are kept: without them, the
+ * receiver would need another snapshot as soon as it installed this one.
  */
 function transferIndex({ raft }: Partition): LogIndex {
   let index = Number.POSITIVE_INFINITY;
@@ -191,7 +201,10 @@ export function holdLog(
   };
 }
 
-/** Turns an index that the application gave into that of the stored log. @throws INVALID_ARGUMENT */
+/**
+ * Turns an index that the application gave into that of the stored log.
+ * @throws INVALID_ARGUMENT
+ */
 function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
   const { id, gaps, raft } = partition;
   const compactedIndex = originalIndex(gaps, raft.log.compactedIndex);
@@ -215,10 +228,14 @@ function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
   );
 }
 
-/** Compacts after a hold was moved or ended. The owner of a hold may do so at any time, even after the node has stopped writing. */
+/**
+ * Compacts after a hold was moved or ended. The owner of a hold may do so at any time, even after
+ * the node has stopped writing.
+ */
 function compactBetweenTurns(replicas: Replicas, partition: Partition): void {
   if (replicas.node.state !== 'forming' && replicas.node.state !== 'running') return;
-  // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these entries too.
+  // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these
+  // entries too.
   if (isQueueFull(replicas, partition)) return;
   guard(replicas, partition, () => compactAsAllowed(replicas, partition));
 }
@@ -246,7 +263,9 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   }
 }
 
-/** The member that has stored the least. Only the leader knows it; other replicas return undefined. */
+/**
+ * The member that has stored the least. Only the leader knows it; other replicas return undefined.
+ */
 function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undefined {
   if (raft.role !== Role.leader) return undefined;
   const [slowest] = [...raft.progress].sort(([, a], [, b]) => a.matchIndex - b.matchIndex);

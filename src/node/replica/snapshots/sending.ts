@@ -1,8 +1,8 @@
-// Sends a snapshot to a replica that needs entries which the leader has compacted: first the `installSnapshot`
-// message, then the bytes in pieces. The receiver reports how many bytes it has, so a transfer resumes where an
-// earlier one stopped, even after a restart of either side. The bytes in flight and the send rate are limited, so
-// that appends and heartbeats are not delayed. With `snapshotsFrom: 'followers'`, another member reads and sends the
-// pieces (`serving.ts`).
+// Sends a snapshot to a replica that needs entries which the leader has compacted: first the
+// `installSnapshot` message, then the bytes in pieces. The receiver reports how many bytes it has,
+// so a transfer resumes where an earlier one stopped, even after a restart of either side. The
+// bytes in flight and the send rate are limited, so that appends and heartbeats are not delayed.
+// With `snapshotsFrom: 'followers'`, another member reads and sends the pieces (`serving.ts`).
 
 import {
   Lane,
@@ -43,7 +43,8 @@ export function startSnapshotSend(
   if (peer === undefined) return;
   const key = keyOf(partition, peer);
   const present = replicas.snapshots.sends.get(key);
-  // The hold comes first, because the end of the present transfer removes all snapshots that nothing holds.
+  // The hold comes first, because the end of the present transfer removes all snapshots that
+  // nothing holds.
   const transfer = beginTransfer(partition, peer, message.snapshot);
   if (present !== undefined) endTransfer(replicas, replicas.snapshots.sends, present);
   const send: SnapshotSend = {
@@ -60,8 +61,8 @@ export function startSnapshotSend(
 }
 
 /**
- * With `snapshotsFrom: 'followers'`, picks the member that sends the pieces: one that is likely to store the same
- * bytes, with the fewest transfers. Undefined when this node sends them.
+ * With `snapshotsFrom: 'followers'`, picks the member that sends the pieces: one that is likely to
+ * store the same bytes, with the fewest transfers. Undefined when this node sends them.
  */
 function sourceFor(
   replicas: Replicas,
@@ -93,15 +94,16 @@ export function tickSnapshotSends(replicas: Replicas): void {
       continue;
     }
     position += 1;
-    // Transfers beyond the limit are queued. Reporting progress keeps the core from timing them out before they start.
+    // Transfers beyond the limit are queued. Reporting progress keeps the core from timing them out
+    // before they start.
     if (position > replicas.settings.snapshotSendsMax) noteProgress(replicas, send);
     else tickSend(replicas, send);
   }
 }
 
 /**
- * Whether the core still waits for this transfer. It does not once this replica has lost the leadership or the term
- * changed.
+ * Whether the core still waits for this transfer. It does not once this replica has lost the
+ * leadership or the term changed.
  */
 function isWanted({ partition, message }: SnapshotSend): boolean {
   if (partition.stopped !== undefined) return false;
@@ -111,7 +113,8 @@ function isWanted({ partition, message }: SnapshotSend): boolean {
 }
 
 function tickSend(replicas: Replicas, send: SnapshotSend): void {
-  // Everything sent was acknowledged: the rate limit or the disk delays the next piece, not the receiver.
+  // Everything sent was acknowledged: the rate limit or the disk delays the next piece, not the
+  // receiver.
   const isWaiting = send.isAnswered && send.sentBytes === send.receivedBytes;
   if (isWaiting) noteProgress(replicas, send);
   if (send.silentTicks < replicas.settings.electionTicks) {
@@ -170,7 +173,8 @@ export function handleSnapshotProgress(
     send.receivedBytes = Math.max(send.receivedBytes, item.receivedBytes);
     send.sentBytes = Math.max(send.sentBytes, send.receivedBytes);
   }
-  // The receiver installs the snapshot now. For the core, the transfer ends with the replica's append response or a time-out.
+  // The receiver installs the snapshot now. For the core, the transfer ends with the replica's
+  // append response or a time-out.
   if (item.receivedBytes === byteLength) endTransfer(replicas, replicas.snapshots.sends, send);
   else pump(replicas, send, rules);
 }
@@ -208,7 +212,8 @@ async function sendNext(replicas: Replicas, send: SnapshotSend): Promise<boolean
 }
 
 /**
- * Requests the next piece from `source`. If the request cannot be sent, this node becomes the source.
+ * Requests the next piece from `source`. If the request cannot be sent, this node becomes the
+ * source.
  */
 function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): void {
   const snapshot = send.identity;
@@ -229,7 +234,10 @@ function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): vo
   replicas.snapshots.allowance.bytes -= send.sentBytes - offset;
 }
 
-/** Whether the receiver has reported its position, bytes are left to send, and the peer's window has room for another piece. */
+/**
+ * Whether the receiver has reported its position, bytes are left to send, and the peer's window has
+ * room for another piece.
+ */
 function hasNext(replicas: Replicas, send: SnapshotSend): boolean {
   if (!send.isAnswered || send.sentBytes >= send.identity.byteLength) return false;
   let windowBytes = 0;

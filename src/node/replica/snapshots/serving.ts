@@ -1,4 +1,7 @@
-// Sends pieces of a snapshot on behalf of the leader, which the option `snapshotsFrom` relieves of that load. The transfer remains the leader's: the leader announces its own snapshot, tracks what the receiver has, and requests one piece after the other. A member that stores the same bytes sends the requested pieces, and the receiver checks them against the leader's announcement.
+// Sends pieces of a snapshot on behalf of the leader, which the option `snapshotsFrom` relieves of
+// that load. The transfer remains the leader's: the leader announces its own snapshot, tracks what
+// the receiver has, and requests one piece after the other. A member that stores the same bytes
+// sends the requested pieces, and the receiver checks them against the leader's announcement.
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
@@ -33,8 +36,8 @@ const rules: TransferRules<SnapshotServe> = {
 };
 
 /**
- * Handles a leader's request for a piece. If this node cannot send it, it refuses, and the leader sends the piece
- * itself.
+ * Handles a leader's request for a piece. If this node cannot send it, it refuses, and the leader
+ * sends the piece itself.
  */
 export function handleSnapshotPieceRequest(
   replicas: Replicas,
@@ -93,8 +96,8 @@ function serveFor(
 }
 
 /**
- * Ends transfers whose leader has stopped requesting pieces, and resumes those that a full outbox held up. Called at
- * every tick.
+ * Ends transfers whose leader has stopped requesting pieces, and resumes those that a full outbox
+ * held up. Called at every tick.
  */
 export function tickSnapshotServes(replicas: Replicas): void {
   for (const serve of replicas.snapshots.serves.values()) {

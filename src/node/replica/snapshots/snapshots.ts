@@ -1,8 +1,9 @@
-// Checkpoints and snapshots (§7). A checkpoint is a log entry. When a replica applies it, it stores the state
-// machine's state as a snapshot, makes that the base of the stored log, and compacts the log below it, except for a
-// tail that serves slow followers. The order is safe against crashes: first the snapshot is complete and synced, then
-// the base refers to it, and only when the base is durable are older snapshots removed. `sending.ts` and
-// `receiving.ts` transfer snapshots between replicas.
+// Checkpoints and snapshots (§7). A checkpoint is a log entry. When a replica applies it, it stores
+// the state machine's state as a snapshot, makes that the base of the stored log, and compacts the
+// log below it, except for a tail that serves slow followers. The order is safe against crashes:
+// first the snapshot is complete and synced, then the base refers to it, and only when the base is
+// durable are older snapshots removed. `sending.ts` and `receiving.ts` transfer snapshots between
+// replicas.
 
 import { must } from '../../../base/assert.ts';
 import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -61,7 +62,8 @@ export function takeDueSnapshot(
   // A second snapshot at this index would get the name of the stored one.
   if (partition.snapshots.latest?.index === index) return undefined;
   const term = termAt(raft.log, index);
-  // A snapshot from the leader has replaced the log in the meantime, and also serves those who wait for a snapshot.
+  // A snapshot from the leader has replaced the log in the meantime, and also serves those who wait
+  // for a snapshot.
   if (term === undefined) return undefined;
   return takeSnapshot(replicas, partition, { index, term });
 }
@@ -73,15 +75,16 @@ export function takeSnapshot(
   position: { readonly index: LogIndex; readonly term: Term },
 ): Promise<void> | undefined {
   if (partition.snapshots.taking !== undefined || isNeededBySplit(replicas, partition)) {
-    // A replica takes one snapshot at a time, and none while the target of a split needs its log. The next snapshot covers everything applied by then.
+    // A replica takes one snapshot at a time, and none while the target of a split needs its log.
+    // The next snapshot covers everything applied by then.
     partition.snapshots.isCheckpointDue = true;
     return undefined;
   }
   const { raft } = partition;
   const { machineIndex } = partition.applying;
   const clock = replicas.time.hybrid.now();
-  // After a restart, a machine with its own store can be ahead of the log. `machineIndex` says which entry its state
-  // has reached.
+  // After a restart, a machine with its own store can be ahead of the log. `machineIndex` says
+  // which entry its state has reached.
   const place = {
     ...position,
     name: ownName(partition.id, position),
@@ -106,11 +109,13 @@ export function takePostponedSnapshot(replicas: Replicas, partition: Partition):
 }
 
 /**
- * Fails the backup that waits for the snapshot. Peers ask again with every message, so their next attempt is delayed.
+ * Fails the backup that waits for the snapshot. Peers ask again with every message, so their next
+ * attempt is delayed.
  */
 function noteNotStored(replicas: Replicas, partition: Partition, failure: KommanderError): void {
   partition.snapshots.forPeerNotBeforeMs = retryAtMs(replicas);
-  // The sources of a borrowed base can take no snapshot before the target has, so their backups fail too.
+  // The sources of a borrowed base can take no snapshot before the target has, so their backups
+  // fail too.
   for (
     let each: Partition | undefined = partition;
     each;
@@ -120,7 +125,8 @@ function noteNotStored(replicas: Replicas, partition: Partition, failure: Komman
 }
 
 /**
- * Resolves when entries may be applied again. Calls `done` when the snapshot is stored or has failed.
+ * Resolves when entries may be applied again. Calls `done` when the snapshot is stored or has
+ * failed.
  */
 async function produceState(
   replicas: Replicas,
@@ -175,7 +181,8 @@ export async function store(
   place: Place,
   source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
 ): Promise<KommanderError | undefined> {
-  // A snapshot with only a ledger is small, and entries wait for it, so it does not queue behind large states.
+  // A snapshot with only a ledger is small, and entries wait for it, so it does not queue behind
+  // large states.
   if (source.stream !== undefined) await takeSlot(replicas);
   try {
     const data = await write(replicas, partition, place, source);
@@ -280,7 +287,10 @@ export function wantSnapshotFrom(replicas: Replicas, partition: Partition, index
     wantSnapshot(replicas, partition, 'checkpoint');
 }
 
-/** Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held, and the backup must end the hold. */
+/**
+ * Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held, and the backup
+ * must end the hold.
+ */
 export function submitSnapshotWait(
   replicas: Replicas,
   partition: Partition,

@@ -1,4 +1,6 @@
-// Decides which stored snapshots are kept: those that a base of the log refers to, and those that are being read, offered to peers or installed. A partly received snapshot is kept too, so that its transfer can resume.
+// Decides which stored snapshots are kept: those that a base of the log refers to, and those that
+// are being read, offered to peers or installed. A partly received snapshot is kept too, so that
+// its transfer can resume.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -31,8 +33,9 @@ export function endSnapshotHold(
 }
 
 /**
- * Opens a stored snapshot of a partition, and holds the snapshot until the reader is closed. A read that is in flight
- * can outlast the transfer or backup that began it, and must not find the file removed.
+ * Opens a stored snapshot of a partition, and holds the snapshot until the reader is closed. A read
+ * that is in flight can outlast the transfer or backup that began it, and must not find the file
+ * removed.
  *
  * @throws SNAPSHOT_CORRUPT, WAL_FAILED
  */
@@ -60,14 +63,20 @@ export async function openStored(
   }
 }
 
-/** Called when a base is durable: snapshots that only earlier bases refer to can go, and so can the state of an emptied replica. */
+/**
+ * Called when a base is durable: snapshots that only earlier bases refer to can go, and so can the
+ * state of an emptied replica.
+ */
 export function noteBaseStored(replicas: Replicas, partition: Partition): void {
   sweepSnapshots(replicas, partition);
   if (partition.storage.durableBase?.range?.isEmptied === true)
     enqueueUnit(replicas, partition, { kind: 'emptyMachine' });
 }
 
-/** Hands a complete snapshot in the store over to the partition, whose sweeps remove it once it is not needed. */
+/**
+ * Hands a complete snapshot in the store over to the partition, whose sweeps remove it once it is
+ * not needed.
+ */
 export function adoptSnapshot({ snapshots }: Partition, name: string): void {
   snapshots.names.add(name);
 }
@@ -89,7 +98,10 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
   }
 }
 
-/** Whether a stored or queued base refers to the snapshot, or the snapshot is being read, offered to peers or installed. */
+/**
+ * Whether a stored or queued base refers to the snapshot, or the snapshot is being read, offered to
+ * peers or installed.
+ */
 export function isNeeded(partition: Partition, name: string): boolean {
   const { holds, latest: snapshot } = partition.snapshots;
   const { baseNames } = partition.storage;
@@ -105,8 +117,8 @@ export function isNeeded(partition: Partition, name: string): boolean {
 }
 
 /**
- * Checks the stored snapshots at the start: those that a base refers to must exist, and others are removed. A
- * received snapshot, complete or not, is kept, so that the transfer can resume.
+ * Checks the stored snapshots at the start: those that a base refers to must exist, and others are
+ * removed. A received snapshot, complete or not, is kept, so that the transfer can resume.
  *
  * @throws WAL_CORRUPT a snapshot that a base refers to is missing or damaged
  */
@@ -120,7 +132,8 @@ export async function openSnapshots(replicas: Replicas): Promise<void> {
   const unneeded = (await snapshots.list()).filter(
     ({ name }) => !needed.has(name) && !canResume(replicas, name),
   );
-  // Restoring would find a damaged snapshot too. But nothing may be removed from a damaged store, so all bases are checked before a removal.
+  // Restoring would find a damaged snapshot too. But nothing may be removed from a damaged store,
+  // so all bases are checked before a removal.
   const partitions = unneeded.length > 0 ? all : all.filter((each) => !isRestoredAtStart(each));
   for (let at = 0; at < partitions.length; at += checksMax) {
     const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(replicas, each));

@@ -1,4 +1,5 @@
-// Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
+// Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a
+// time.
 
 import { nextTurn } from '../../../base/sleep.ts';
 import type { NamedSnapshot, SnapshotPart, StateStream } from '../../shared/index.ts';
@@ -10,7 +11,10 @@ import { discarded } from './stored.ts';
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
 const writesMax = 4;
 
-/** Time for which a snapshot in the background may keep the event loop. It is short, because a client's write needs about ten turns. */
+/**
+ * Time for which a snapshot in the background may keep the event loop. It is short, because a
+ * client's write needs about ten turns.
+ */
 const turnMsMax = 2;
 
 export interface SnapshotSource {
@@ -26,7 +30,10 @@ export interface WrittenSnapshot {
 interface Writing {
   readonly name: string;
   readonly isOver: () => boolean;
-  /** Whether entries are applied while the snapshot is written. Otherwise they wait, and the snapshot should end as soon as it can. */
+  /**
+   * Whether entries are applied while the snapshot is written. Otherwise they wait, and the
+   * snapshot should end as soon as it can.
+   */
   readonly isInBackground?: boolean;
 }
 

@@ -52,9 +52,16 @@ export interface Applying {
   pauses: readonly Pause[] | undefined;
   /** Changed only in `apply/stages.ts`. */
   stage: ApplierStage;
-  /** The last applied entry; its caller has been answered. The core gets this index at the end of a batch. Invariant: lastApplied <= commitIndex */
+  /**
+   * The last applied entry; its caller has been answered. The core gets this index at the end of a
+   * batch. Invariant: lastApplied <= commitIndex
+   */
   lastApplied: LogIndex;
-  /** The last entry applied to the state machine; after a start, the last one in the machine's own store. It is below `lastApplied` if entries of the library followed, and above if that store was ahead of the log. It is an original index (`gaps.ts`). */
+  /**
+   * The last entry applied to the state machine; after a start, the last one in the machine's own
+   * store. It is below `lastApplied` if entries of the library followed, and above if that store
+   * was ahead of the log. It is an original index (`gaps.ts`).
+   */
   machineIndex: LogIndex;
   /** Entries up to this index were committed before the start, and are delivered as restored. */
   readonly restoreThroughIndex: LogIndex;

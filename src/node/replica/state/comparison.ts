@@ -34,7 +34,10 @@ export interface Sampling {
 export interface ReplicaComparisons {
   /** The latest `samplingsMax` samples, oldest first. */
   readonly samplings: Sampling[];
-  /** The last index at which the replica was compared, and the last at which it was equal to all that took part. */
+  /**
+   * The last index at which the replica was compared, and the last at which it was equal to all
+   * that took part.
+   */
   comparedIndex: LogIndex;
   agreedIndex: LogIndex | undefined;
   /** Its last digest was too long for comparisons between checkpoints. */
@@ -50,7 +53,10 @@ export interface Due {
   /** The last applied entry. */
   lastIndex: LogIndex;
   readonly atMs: number;
-  /** A follower asks for a comparison at `atMs`, unless its leader has made one at this index or later. */
+  /**
+   * A follower asks for a comparison at `atMs`, unless its leader has made one at this index or
+   * later.
+   */
   readonly awaitedIndex?: LogIndex;
 }
 
@@ -62,7 +68,10 @@ export interface Comparisons {
   runningCount: number;
   /** Replicas of this node that are reading their state for a sample. */
   samplingCount: number;
-  /** Automatic digests have used up their share of the processor until this time on the monotonic clock. */
+  /**
+   * Automatic digests have used up their share of the processor until this time on the monotonic
+   * clock.
+   */
   spentUntilMs: number;
   /** The verdicts that this node has heard since its start. */
   readonly counts: { equal: number; different: number };

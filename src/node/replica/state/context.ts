@@ -45,7 +45,9 @@ export interface ReplicaOwner {
   readonly onUnwatched: (partition: Partition) => void;
 }
 
-/** The calls that go upwards within this layer. Only `turns.ts`, `storage/` and `reads/` make them. */
+/**
+ * The calls that go upwards within this layer. Only `turns.ts`, `storage/` and `reads/` make them.
+ */
 export interface Loop {
   /** Opens a partition with its state machine while the node runs. */
   readonly openPartition: (stored: StoredPartition) => Partition;
@@ -68,7 +70,11 @@ export interface Replicas extends Shared {
   readonly owner: ReplicaOwner;
   readonly loop: Loop;
   readonly wal: Wal;
-  /** The partitions of the map, with or without a replica here, and those that a local log has already created or still needs. @owner replica/replicas */
+  /**
+   * The partitions of the map, with or without a replica here, and those that a local log has
+   * already created or still needs.
+   * @owner replica/replicas
+   */
   readonly partitions: Map<PartitionId, Partition>;
   readonly turns: Turns;
   readonly quiet: NodeQuiet<Partition>;

@@ -1,11 +1,19 @@
 // The state that a partition keeps once a feed has read it.
 
 export interface Feeding {
-  /** Each function wakes a feed of this node or a peer that waits for the next entry. There are at most `queuedEntriesMax`. */
+  /**
+   * Each function wakes a feed of this node or a peer that waits for the next entry. There are at
+   * most `queuedEntriesMax`.
+   */
   readonly sleepers: Set<() => void>;
-  /** If the partition is merged into another, its log stays until this time on the monotonic clock. */
+  /**
+   * If the partition is merged into another, its log stays until this time on the monotonic clock.
+   */
   keptUntilMs: number;
-  /** Overdue reads of the log store. While there is one, no further read begins, unless no peer has the entry. */
+  /**
+   * Overdue reads of the log store. While there is one, no further read begins, unless no peer has
+   * the entry.
+   */
   overdueCount: number;
 }
 

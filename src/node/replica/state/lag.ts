@@ -3,15 +3,24 @@
 import type { LogIndex } from '../../../raft/types.ts';
 
 export interface Lag {
-  /** The highest commit index that a leader has named, also in messages that this node could not take. */
+  /**
+   * The highest commit index that a leader has named, also in messages that this node could not
+   * take.
+   */
   heardIndex: LogIndex;
   /** What was known to be committed when the last survey began. */
   expectedIndex: LogIndex;
   /** `lastApplied` at that time. */
   surveyedIndex: LogIndex;
-  /** The last entry whose effect a caller of this node has got from a peer. Local reads wait for this entry. */
+  /**
+   * The last entry whose effect a caller of this node has got from a peer. Local reads wait for
+   * this entry.
+   */
   shownIndex: LogIndex;
-  /** What a peer had applied an election timeout before the last verdict; undefined unless the replica lags. */
+  /**
+   * What a peer had applied an election timeout before the last verdict; undefined unless the
+   * replica lags.
+   */
   missedIndex: LogIndex | undefined;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
@@ -43,9 +52,15 @@ export interface NodeLag {
   judge: (() => void) | undefined;
   /** A replica lags, and is stuck or has lagged for long. */
   hasLastingLag: boolean;
-  /** This node has lasting lag or cannot store, while a peer has neither trouble. So it is never true on all nodes of a cluster. */
+  /**
+   * This node has lasting lag or cannot store, while a peer has neither trouble. So it is never
+   * true on all nodes of a cluster.
+   */
   isOutdone: boolean;
-  /** The application's thread has not answered the node's. `worker/thread/watchdog.ts` sets this, and decides how long such a node may lead. */
+  /**
+   * The application's thread has not answered the node's. `worker/thread/watchdog.ts` sets this,
+   * and decides how long such a node may lead.
+   */
   isApplicationSilent: boolean;
 }
 

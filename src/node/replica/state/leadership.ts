@@ -16,7 +16,9 @@ export function newLeadership(): Leadership {
   return { waits: new Waits(), reported: undefined, found: undefined };
 }
 
-/** What the node has done about a disk that does not respond or is full (`leadership/giving-up.ts`). */
+/**
+ * What the node has done about a disk that does not respond or is full (`leadership/giving-up.ts`).
+ */
 export interface Stall<Partition> {
   /** When the write that hangs began, on the monotonic clock. */
   sinceMs: number | undefined;

@@ -1,5 +1,6 @@
-// The ledger: the state that the library replicates beside a partition's state machine. It has the last write of every
-// session (dissertation 6.3) and the tickets. A partition gets one when it first needs it.
+// The ledger: the state that the library replicates beside a partition's state machine. It has the
+// last write of every session (dissertation 6.3) and the tickets. A partition gets one when it
+// first needs it.
 
 import { clientKeyPrefix } from '../../../base/client-keys.ts';
 import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
@@ -28,7 +29,10 @@ export interface Receipt {
   readonly ticket: string | undefined;
   readonly decision: Decision | undefined;
   readonly isBatch: boolean;
-  /** One result per command that took effect. Undefined if this replica does not have the results; no decision depends on that. */
+  /**
+   * One result per command that took effect. Undefined if this replica does not have the results;
+   * no decision depends on that.
+   */
   readonly results: readonly PackedResult[] | undefined;
 }
 
@@ -39,7 +43,10 @@ export interface Ticket extends Commands, Omit<TicketTerms, 'ticketMs'> {
   readonly bytes: number;
 }
 
-/** When a node first saw an open ticket: its monotonic clock, and how often its time had been corrected. */
+/**
+ * When a node first saw an open ticket: its monotonic clock, and how often its time had been
+ * corrected.
+ */
 export interface TicketSighting {
   readonly atMs: number;
   readonly stepCount: number;
@@ -56,9 +63,15 @@ export interface Outcome {
 }
 
 export interface Ledger {
-  /** The last entry that the ledger includes; 0 if there was none. After a start, the ledger may be ahead of a machine with its own store. */
+  /**
+   * The last entry that the ledger includes; 0 if there was none. After a start, the ledger may be
+   * ahead of a machine with its own store.
+   */
   index: LogIndex;
-  /** At least the stamp of every forgotten write. A write without a receipt is certainly new only if its stamp is higher. */
+  /**
+   * At least the stamp of every forgotten write. A write without a receipt is certainly new only if
+   * its stamp is higher.
+   */
   forgottenStamp: number;
   /** The last run of placeholders, inclusive. */
   placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
@@ -73,16 +86,22 @@ export interface Ledger {
   resultBytes: number;
   /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
   readonly sessionCounts: LazyMap<string, number>;
-  /** As the leader of `fenceTerm`, this replica judges nothing until it has applied `fenceIndex`. */
+  /**
+   * As the leader of `fenceTerm`, this replica judges nothing until it has applied `fenceIndex`.
+   */
   fenceTerm: Term;
   fenceIndex: LogIndex;
-  /** The sessions and tickets for which that leader has appended an entry that is not applied yet. */
+  /**
+   * The sessions and tickets for which that leader has appended an entry that is not applied yet.
+   */
   readonly claimed: LazySet<string>;
   /** The claimed sessions that had no receipt. */
   readonly arriving: LazySet<string>;
   /** The bytes of the tickets that the claimed entries open, by session. */
   readonly opening: LazyMap<string, number>;
-  /** When this replica had reached which index, on its monotonic clock; oldest first, at most 20. */
+  /**
+   * When this replica had reached which index, on its monotonic clock; oldest first, at most 20.
+   */
   readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
   /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */
   expiredIndex: LogIndex;
@@ -110,12 +129,18 @@ export function newLedger(): Ledger {
   };
 }
 
-/** Whether the partition's log has had an entry of the ledger. Until then, earlier releases can read its data. */
+/**
+ * Whether the partition's log has had an entry of the ledger. Until then, earlier releases can read
+ * its data.
+ */
 export function isInUse(ledger: Ledger | undefined): ledger is Ledger {
   return ledger !== undefined && ledger.index > 0;
 }
 
-/** The index up to which the state machine has all commands: `lastApplied`, unless that is a placeholder. */
+/**
+ * The index up to which the state machine has all commands: `lastApplied`, unless that is a
+ * placeholder.
+ */
 export function deliveredIndex(partition: {
   readonly applying: Applying;
   readonly ledger: Ledger | undefined;
@@ -125,13 +150,19 @@ export function deliveredIndex(partition: {
   return run?.throughIndex === lastApplied ? run.fromIndex - 1 : lastApplied;
 }
 
-/** Sessions that a caller has named begin with this. Those of nodes begin with a digit, and tickets with "t". */
+/**
+ * Sessions that a caller has named begin with this. Those of nodes begin with a digit, and tickets
+ * with "t".
+ */
 export const keyPrefix = 'k';
 
 /** The sessions of `kommander/client` begin with this. */
 export const clientPrefix: string = keyPrefix + clientKeyPrefix;
 
-/** The share that a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the replica id of a node. */
+/**
+ * The share that a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the
+ * replica id of a node.
+ */
 export function ownerOf(session: string): string {
   if (session.startsWith(clientPrefix)) return clientPrefix;
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));

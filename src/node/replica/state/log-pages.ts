@@ -1,6 +1,7 @@
-// Supplies the core with old entries. Entries that the core no longer has in memory are read from the store in pages.
-// The core asks synchronously and gets undefined while a page is being read. Few pages are kept, and only for a short
-// time: they serve restarts and followers that are far behind.
+// Supplies the core with old entries. Entries that the core no longer has in memory are read from
+// the store in pages. The core asks synchronously and gets undefined while a page is being read.
+// Few pages are kept, and only for a short time: they serve restarts and followers that are far
+// behind.
 
 import type { PartitionId, ReadRange, Wal } from '../../../ports/wal.ts';
 import { entryBytes } from '../../../raft/log.ts';
@@ -51,7 +52,10 @@ export class LogPages {
     return undefined;
   }
 
-  /** Reads committed entries before they are asked for, and tells nobody. A failure shows when they are read again. */
+  /**
+   * Reads committed entries before they are asked for, and tells nobody. A failure shows when they
+   * are read again.
+   */
   async readAhead(fromIndex: LogIndex, lastEndIndex: LogIndex): Promise<void> {
     if (fromIndex >= lastEndIndex) return;
     const endIndex = Math.min(lastEndIndex, fromIndex + pageEntriesMax);

@@ -9,7 +9,10 @@ import { Waits } from '../../shared/index.ts';
 /** What the leader has told a replica that will never get the entry of its removal. */
 export interface MissedRemoval {
   readonly members: readonly NodeId[];
-  /** The end of the replica's log at that time. Only a member gets entries, so a replica whose log ends elsewhere was added again. */
+  /**
+   * The end of the replica's log at that time. Only a member gets entries, so a replica whose log
+   * ends elsewhere was added again.
+   */
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
 }
@@ -24,16 +27,23 @@ export interface VoterCheck {
 export interface Membership {
   missedRemoval: MissedRemoval | undefined;
   /**
-   * Callers whose change was applied at this position, and whose group must still leave the joint configuration.
+   * Callers whose change was applied at this position, and whose group must still leave the joint
+   * configuration.
    */
   readonly waits: Waits<MembershipResult, { readonly index: LogIndex; readonly term: Term }>;
   /** The commit index at the last check for readmissions; undefined on followers. */
   readmissionCommitIndex: LogIndex | undefined;
-  /** The empty entry that this leader has appended to learn when a quorum knows the members at `confIndex`. */
+  /**
+   * The empty entry that this leader has appended to learn when a quorum knows the members at
+   * `confIndex`.
+   */
   settling:
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
-  /** How often in a row each peer has denied entries that it had acknowledged to this leader, and the tick of the last denial. */
+  /**
+   * How often in a row each peer has denied entries that it had acknowledged to this leader, and
+   * the tick of the last denial.
+   */
   readonly denials: LazyMap<NodeId, { readonly count: number; readonly tick: number }>;
 }
 

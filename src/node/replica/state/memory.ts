@@ -19,7 +19,9 @@ export interface Shortage {
 export interface MemoryWatch {
   /** As of the last measurement. */
   status: MemoryStatus;
-  /** The reading before the first state was restored, which shows what the process needs for itself. */
+  /**
+   * The reading before the first state was restored, which shows what the process needs for itself.
+   */
   firstReading: MemoryReading | undefined;
   /** What each machine has last said of its size. */
   readonly uses: WeakMap<Partition, MemoryUse>;

@@ -43,7 +43,8 @@ import { newQuiet, type Quiet } from './ticks/quiet.ts';
 export interface Partition {
   readonly id: PartitionId;
   /**
-   * Replaced only when a node that lost its disk is readmitted: it becomes a new replica before it has done anything.
+   * Replaced only when a node that lost its disk is readmitted: it becomes a new replica before it
+   * has done anything.
    */
   raft: Raft;
   readonly pages: LogPages;
@@ -206,7 +207,10 @@ export function isRunning(partition: Partition): boolean {
   return partition.stopped === undefined && hasReplica(partition);
 }
 
-/** Defined while the replica is known to be removed, although its own log still names it as a member. */
+/**
+ * Defined while the replica is known to be removed, although its own log still names it as a
+ * member.
+ */
 export function missedRemovalOf({
   raft: { log },
   membership,
@@ -225,8 +229,8 @@ export function recordingBytesFor(partitionCount: number): number {
 }
 
 /**
- * The snapshot for peers that the stored base describes; undefined if there is none, or only the machine's own store
- * has the state.
+ * The snapshot for peers that the stored base describes; undefined if there is none, or only the
+ * machine's own store has the state.
  */
 function baseSnapshot(
   base: LogBase,
@@ -242,8 +246,8 @@ function baseSnapshot(
 const noData: Uint8Array = new Uint8Array(0);
 
 /**
- * The snapshot for replicas that need compacted entries. Without a state machine it has no data: the log continues
- * after the base.
+ * The snapshot for replicas that need compacted entries. Without a state machine it has no data:
+ * the log continues after the base.
  */
 export function snapshotOf({ index, term, confState, data = noData }: LogBase): Snapshot {
   return { index, term, confState, data };

@@ -1,5 +1,6 @@
-// Proposals, and the state that a partition keeps of them. Each proposal is in one of three places: `queue` (not appended yet),
-// `forwarded` (sent to the leader), or `pending` (appended at a known index and term).
+// Proposals, and the state that a partition keeps of them. Each proposal is in one of three places:
+// `queue` (not appended yet), `forwarded` (sent to the leader), or `pending` (appended at a known
+// index and term).
 
 import { utf8Text } from '../../../base/bytes.ts';
 import { LazyMap } from '../../../base/lazy-collections.ts';
@@ -10,8 +11,9 @@ import type { CommitResult, Expiry, LedgerRequest, Wait } from '../../shared/ind
 import { isReserved, OutgoingPayload, systemTypes, typeBytes } from '../../shared/index.ts';
 
 /**
- * Who gets the answer: a caller on this node, for a write or a membership change, or the node that forwarded it. With
- * `response`, the caller gets what the other node responds, and does not wait until the entry is applied here.
+ * Who gets the answer: a caller on this node, for a write or a membership change, or the node that
+ * forwarded it. With `response`, the caller gets what the other node responds, and does not wait
+ * until the entry is applied here.
  */
 export type ProposalOrigin =
   | LocalOrigin
@@ -106,7 +108,10 @@ export interface Proposals {
   /** Number of entries in the three places. */
   entries: number;
   bytes: number;
-  /** Proposals of the library's own (checkpoints, membership changes), which have a limit of their own. */
+  /**
+   * Proposals of the library's own (checkpoints, membership changes), which have a limit of their
+   * own.
+   */
   systemCount: number;
 }
 

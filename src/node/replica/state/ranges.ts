@@ -14,10 +14,15 @@ export interface Ranging {
   isChanging: boolean;
   /** Settles when the target of a merge has read this replica's state machine. Never rejects. */
   copying: Promise<unknown> | undefined;
-  /** As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`. */
+  /**
+   * As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`.
+   */
   fenceTerm: Term;
   fenceIndex: LogIndex;
-  /** The last append that this replica could not take yet, with the end of its log at that time and the tick since which it has waited there. */
+  /**
+   * The last append that this replica could not take yet, with the end of its log at that time and
+   * the tick since which it has waited there.
+   */
   held:
     | {
         readonly from: NodeId;
@@ -59,7 +64,10 @@ export interface NodeRanges<Partition> {
   readonly splitSources: Map<Partition, Partition>;
   /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
-  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. @owner replica/loop */
+  /**
+   * While the node starts: restores a partition ahead of its turn, because a merge needs its state.
+   * @owner replica/loop
+   */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 

@@ -65,7 +65,10 @@ export interface LeasePromises {
   /** The length of a promise that the store has. Invariant: no promise is longer. */
   storedMs: number;
   isStoring: boolean;
-  /** The promises of earlier starts are over at this time on the monotonic clock; undefined if there were none. */
+  /**
+   * The promises of earlier starts are over at this time on the monotonic clock; undefined if there
+   * were none.
+   */
   readonly inheritedUntilMs: number | undefined;
 }
 

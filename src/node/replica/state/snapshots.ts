@@ -25,7 +25,8 @@ export interface Snapshots {
   /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
   isCheckpointDue: boolean;
   /**
-   * Earliest time to take the next snapshot for a peer, on the monotonic clock; set after the disk was full.
+   * Earliest time to take the next snapshot for a peer, on the monotonic clock; set after the disk
+   * was full.
    */
   forPeerNotBeforeMs: number;
   wait: SnapshotWait | undefined;
@@ -40,7 +41,9 @@ export interface Snapshots {
   search: LogSearch | undefined;
 }
 
-/** A leader's last search for a voter that has an entry which it lacks itself (`longer-logs.ts`). */
+/**
+ * A leader's last search for a voter that has an entry which it lacks itself (`longer-logs.ts`).
+ */
 export interface LogSearch {
   readonly term: Term;
   readonly fromIndex: LogIndex;
@@ -133,7 +136,10 @@ export interface Mark {
 /** A follower that is working off the log. */
 export interface CatchUp {
   readonly heardAtTick: number;
-  /** The bytes of log that had gathered by the end of the follower's snapshot transfer; 0 without a transfer. */
+  /**
+   * The bytes of log that had gathered by the end of the follower's snapshot transfer; 0 without a
+   * transfer.
+   */
   readonly backlogBytes: number;
 }
 
@@ -142,7 +148,10 @@ export interface Retention {
   readonly holds: LazySet<Hold>;
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
-  /** Ascending. The marks cover at least the last `trailingBytes` of applied entries, or everything since the start. */
+  /**
+   * Ascending. The marks cover at least the last `trailingBytes` of applied entries, or everything
+   * since the start.
+   */
   readonly marks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
   readonly checkpointMarks: Mark[];

@@ -15,7 +15,8 @@ export interface PartitionStorage {
   /** Index of the last base that was passed to the store. */
   baseIndex: LogIndex;
   /**
-   * Names of the snapshots that bases refer to: first that of the durable base, then those of the queued ones.
+   * Names of the snapshots that bases refer to: first that of the durable base, then those of the
+   * queued ones.
    */
   readonly baseNames: (string | undefined)[];
   /** What the durable base says about the state. */

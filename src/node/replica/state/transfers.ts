@@ -1,5 +1,5 @@
-// The state that a node keeps for the snapshots of all its partitions: transfers, writes in progress and the
-// checkpoint schedule.
+// The state that a node keeps for the snapshots of all its partitions: transfers, writes in
+// progress and the checkpoint schedule.
 // @owner replica/snapshots
 
 import type { Timer } from '../../../ports/clock.ts';
@@ -60,7 +60,8 @@ export interface SendAllowance {
 /** Which partitions need a checkpoint, and which ones have one in progress. */
 export interface CheckpointSchedule {
   /**
-   * Partitions that are due for a checkpoint, in the order in which they became due. Only their leaders propose it.
+   * Partitions that are due for a checkpoint, in the order in which they became due. Only their
+   * leaders propose it.
    */
   readonly due: Set<Partition>;
   /** Partitions whose checkpoint this node has proposed or is taking. */

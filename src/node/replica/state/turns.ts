@@ -9,7 +9,10 @@ export interface Turns {
   readonly toApply: Worklist;
   /** The entries of those partitions, and the turns for which they have waited. */
   readonly backlog: Backlog;
-  /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
+  /**
+   * Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have
+   * stopped or have no replica.
+   */
   readonly watched: Set<Partition>;
   /** A turn is running or about to begin, so new work needs no other one. */
   isScheduled: boolean;
@@ -34,7 +37,10 @@ export function newTurns(): Turns {
   };
 }
 
-/** The bits of `Partition.listedIn`. Every message adds its partition to a list, and a bit is cheaper to test than a set. */
+/**
+ * The bits of `Partition.listedIn`. Every message adds its partition to a list, and a bit is
+ * cheaper to test than a set.
+ */
 export const listBits = { dirty: 1, toApply: 2, watched: 4 } as const;
 
 /** Partitions that wait for the next turn, each once. */

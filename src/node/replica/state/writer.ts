@@ -38,7 +38,10 @@ export interface StorageWriter {
   batch: readonly StorageRequest[];
   /** Requests for the next batch, in order. */
   queue: StorageRequest[];
-  /** Each queues a request behind the work that the cores hand out next. At most one per running split. */
+  /**
+   * Each queues a request behind the work that the cores hand out next. At most one per running
+   * split.
+   */
   readonly trailing: (() => void)[];
   /** Partitions whose proposals wait until the disk is idle. */
   readonly proposers: Set<Partition>;
@@ -46,7 +49,10 @@ export interface StorageWriter {
   readonly lazy: Set<Partition>;
   /** When the running write started, on the monotonic clock; undefined while the disk is idle. */
   busySinceMs: number | undefined;
-  /** When a full disk first rejected a write, on the same clock; undefined once a write has succeeded. */
+  /**
+   * When a full disk first rejected a write, on the same clock; undefined once a write has
+   * succeeded.
+   */
   fullSinceMs: number | undefined;
   /** When the stage `full` ends. */
   retryAtTick: number;
@@ -54,7 +60,10 @@ export interface StorageWriter {
   idleWaits: (() => void)[];
   /** Metadata of the node for the next write. */
   meta: Map<string, Uint8Array>;
-  /** Metadata that is not worth a sync: it goes with the next write, or when the disk is idle. Where both have a key, `meta` has the newer value. */
+  /**
+   * Metadata that is not worth a sync: it goes with the next write, or when the disk is idle. Where
+   * both have a key, `meta` has the newer value.
+   */
   readonly lazyMeta: Map<string, Uint8Array>;
   /** When the last synced write for a partition began; 0 before the first one. */
   syncedAt: Timestamp;

@@ -12,7 +12,10 @@ import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
 import { markDirty } from '../turns.ts';
 
-/** Limit of a partition's queue, in multiples of what a leader may have in flight. This leaves room for a few changes of leader. */
+/**
+ * Limit of a partition's queue, in multiples of what a leader may have in flight. This leaves room
+ * for a few changes of leader.
+ */
 const queuedWindowsMax = 16;
 
 export function isWriterBusy(replicas: Replicas): boolean {
@@ -24,8 +27,8 @@ export function isDiskFull(replicas: Replicas): boolean {
 }
 
 /**
- * Whether a partition's queue is full. If the disk does not respond or is full for hours, further messages are
- * dropped rather than queued, and Raft repeats them later.
+ * Whether a partition's queue is full. If the disk does not respond or is full for hours, further
+ * messages are dropped rather than queued, and Raft repeats them later.
  */
 export function isQueueFull(
   { settings: { inflightMessagesMax, inflightBytesMax } }: Replicas,
@@ -71,8 +74,8 @@ export function enqueueBase(
 }
 
 /**
- * Stores the commit index, which usually waits for an idle disk. Resolves when the commit index and all requests before it are durable;
- * never, if the node fails first.
+ * Stores the commit index, which usually waits for an idle disk. Resolves when the commit index and
+ * all requests before it are durable; never, if the node fails first.
  *
  * @param behind a partition whose core has something to store, which must come first
  */
@@ -153,9 +156,10 @@ function enqueue(
 }
 
 /**
- * Decides when a hard state is written. A new term or vote goes into the current batch. If only the commit index is
- * new, it waits for an idle disk: in a small batch, this row would cost more than the entries. The exception is a
- * commit index that covers a membership change, which must not be lost.
+ * Decides when a hard state is written. A new term or vote goes into the current batch. If only the
+ * commit index is new, it waits for an idle disk: in a small batch, this row would cost more than
+ * the entries. The exception is a commit index that covers a membership change, which must not be
+ * lost.
  */
 function promiseOf(
   partition: Partition,

@@ -1,7 +1,8 @@
-// The node's only writer. The storage requests of all partitions form one batch with one sync; those that arrive
-// during a write form the next batch (group commit without timers). The loop hears of the requests in their order,
-// once they are durable. A failed write is never retried: the node stops. A write that a full disk
-// rejected has stored nothing, so its requests stay at the head of the queue and are retried after a pause.
+// The node's only writer. The storage requests of all partitions form one batch with one sync;
+// those that arrive during a write form the next batch (group commit without timers). The loop
+// hears of the requests in their order, once they are durable. A failed write is never retried: the
+// node stops. A write that a full disk rejected has stored nothing, so its requests stay at the
+// head of the queue and are retried after a pause.
 
 import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -42,8 +43,8 @@ export function startWrite(replicas: Replicas): void {
 }
 
 /**
- * Retries a write that a full disk rejected. Called at every tick. Without requests, it writes only metadata, to find
- * out whether there is room again.
+ * Retries a write that a full disk rejected. Called at every tick. Without requests, it writes only
+ * metadata, to find out whether there is room again.
  */
 export function retryWrite(replicas: Replicas): void {
   const { writer, node } = replicas;
@@ -51,7 +52,9 @@ export function retryWrite(replicas: Replicas): void {
     store(replicas, 'retrying');
 }
 
-/** Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync. */
+/**
+ * Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync.
+ */
 export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
   const { writer, node } = replicas;
   if (writer.stage !== 'idle' || node.state === 'failed' || writer.queue.length > 0) return;
@@ -172,7 +175,8 @@ async function write(
     throw error;
   }
   noteMarkStored(replicas.time, meta);
-  // A write of metadata alone does not count. Otherwise peers would store each other's times, and tell each other so, for ever.
+  // A write of metadata alone does not count. Otherwise peers would store each other's times, and
+  // tell each other so, for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;
 }

@@ -1,4 +1,5 @@
-// Paces thousands of elections, so that they do not block the node until its peers give up on it. Also avoids split votes: among so many partitions, some would have several in a row.
+// Paces thousands of elections, so that they do not block the node until its peers give up on it.
+// Also avoids split votes: among so many partitions, some would have several in a row.
 
 import { lastTerm } from '../../../raft/log.ts';
 import { campaign, isCampaignDue } from '../../../raft/raft.ts';
@@ -13,14 +14,19 @@ export const campaignsMax = 128;
 /** The campaigns per tick on a crowded node that hears no peer, where only a sole voter can win. */
 export const lonelyCampaignsMax = 8;
 
-/** Lets a partition whose election timeout is over wait for its turn. It needs no timer until then. */
+/**
+ * Lets a partition whose election timeout is over wait for its turn. It needs no timer until then.
+ */
 export function queueCampaign(replicas: Replicas, partition: Partition): void {
   if (partition.quiet.isQueued) return;
   partition.quiet.isQueued = true;
   replicas.quiet.campaigners.push(partition);
 }
 
-/** The partitions that campaign in this tick: first those of `wanted`, in which callers wait, then those of the queue. */
+/**
+ * The partitions that campaign in this tick: first those of `wanted`, in which callers wait, then
+ * those of the queue.
+ */
 export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Partition> {
   const exchanges = [...replicas.quiet.exchanges.values()];
   const isLonely = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
@@ -40,7 +46,9 @@ export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Part
 }
 
 /**
- * When a peer's request for a pre-vote has crossed this replica's own request, the replica may repeat its own instead of answering. Of two replicas with equal logs, only one does so, and wins. @returns whether this replica did, so that the peer's request is to be dropped
+ * When a peer's request for a pre-vote has crossed this replica's own request, the replica may
+ * repeat its own instead of answering. Of two replicas with equal logs, only one does so, and wins.
+ * @returns whether this replica did, so that the peer's request is to be dropped
  */
 export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
   if (!outranks(replicas, partition, request)) return false;
@@ -60,7 +68,10 @@ function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestV
   );
 }
 
-/** Takes a random partition out of the list. In a fixed order, all nodes would campaign in the same partitions. */
+/**
+ * Takes a random partition out of the list. In a fixed order, all nodes would campaign in the same
+ * partitions.
+ */
 function draw({ random }: Replicas, partitions: Partition[]): Partition {
   const at = random.below(partitions.length);
   const drawn = partitions[at] as Partition;

@@ -1,6 +1,7 @@
-// Leaves out the messages of a busy leader that say nothing new. A *commit notice*, an append without entries, is held back
-// when the next append is likely to follow and to say the same. A node with many partitions awake sends fewer heartbeats. To
-// Raft these messages are late or lost, so safety does not depend on anything here.
+// Leaves out the messages of a busy leader that say nothing new. A *commit notice*, an append
+// without entries, is held back when the next append is likely to follow and to say the same. A
+// node with many partitions awake sends fewer heartbeats. To Raft these messages are late or lost,
+// so safety does not depend on anything here.
 
 import type { AppendEntries, Heartbeat, PeerMessage } from '../../../raft/types.ts';
 import type { Replicas } from '../state/context.ts';
@@ -8,17 +9,25 @@ import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
 
-/** After this many appends, each within `streakGapTicks` of the one before, another one is expected. */
+/**
+ * After this many appends, each within `streakGapTicks` of the one before, another one is expected.
+ */
 const streakMin = 4;
 const streakGapTicks = 4;
-/** The notice after a larger append costs little in comparison, and lets followers apply while the leader does. */
+/**
+ * The notice after a larger append costs little in comparison, and lets followers apply while the
+ * leader does.
+ */
 const streakEntriesMax = 256;
 const heldTicksMax = 2;
 /** With more partitions awake, each sends at most `sparseHeartbeats` per election timeout. */
 const denseAwakeMax = 64;
 const sparseHeartbeats = 5;
 
-/** Notes that the leader has appended proposals. @param isAwaited whether another node waits for one of the proposals */
+/**
+ * Notes that the leader has appended proposals.
+ * @param isAwaited whether another node waits for one of the proposals
+ */
 export function noteAppended(
   replicas: Replicas,
   partition: Partition,
@@ -71,7 +80,9 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
   }
 }
 
-/** The most ticks until a leader next asks a follower that it has not heard since its quorum check. */
+/**
+ * The most ticks until a leader next asks a follower that it has not heard since its quorum check.
+ */
 export function heartbeatGapTicks(replicas: Replicas): number {
   return Math.max(1, sparsePeriod(replicas)) * replicas.settings.heartbeatTicks;
 }
@@ -96,7 +107,8 @@ function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat):
     pace.formerBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
-  // An acknowledged append since the former heartbeat has done the work of this heartbeat. So a follower's longest silence is two periods.
+  // An acknowledged append since the former heartbeat has done the work of this heartbeat. So a
+  // follower's longest silence is two periods.
   const progress = raft.progress.get(message.to);
   return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
 }
@@ -113,7 +125,9 @@ export function sendHeldNotices(replicas: Replicas, partition: Partition): void 
   for (const message of held.splice(0)) sendMessage(replicas, partition, message);
 }
 
-/** Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle. */
+/**
+ * Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle.
+ */
 export function sendNoticesIfIdle(replicas: Replicas): void {
   const { pacing } = replicas;
   if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;

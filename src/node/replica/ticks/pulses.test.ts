@@ -1,4 +1,5 @@
-// What pulses do with notices that are many, lost, repeated or late. Whole clusters sleep in test/node/quiet.test.ts.
+// What pulses do with notices that are many, lost, repeated or late. Whole clusters sleep in
+// test/node/quiet.test.ts.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,6 @@
-// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions. Pulses repeat the notices of
-// `sleeping.ts` until they are confirmed. Whenever an exchange changes its state, the replicas that rely on it wake.
+// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions.
+// Pulses repeat the notices of `sleeping.ts` until they are confirmed. Whenever an exchange changes
+// its state, the replicas that rely on it wake.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
@@ -31,7 +32,10 @@ export const noticesCodec: Codec<readonly Notice[]> = list(
   noticesMax,
 );
 
-/** Keeps one exchange for each peer, and notices their changes. Called at every tick, before the partitions get it. */
+/**
+ * Keeps one exchange for each peer, and notices their changes. Called at every tick, before the
+ * partitions get it.
+ */
 export function reviewExchanges(replicas: Replicas): void {
   const { exchanges } = replicas.quiet;
   const { nodeIds } = replicas.peers;
@@ -69,7 +73,8 @@ export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem):
   if (exchange === undefined) return;
   const notices = decode(noticesCodec, pulse.bytes);
   if (pulse.startedAt !== exchange.startedAt) {
-    // Ignore a late pulse of an earlier start. But if the later start is silent, the peer's clock may have been set back instead.
+    // Ignore a late pulse of an earlier start. But if the later start is silent, the peer's clock
+    // may have been set back instead.
     if (pulse.startedAt < exchange.startedAt && isHeard(replicas, exchange)) return;
     exchange.startedAt = pulse.startedAt;
     exchange.receivedNumber = 0;
@@ -117,7 +122,9 @@ function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
   return isHeard(replicas, exchange) && exchange.isHeardBack ? 'up' : 'down';
 }
 
-/** Silence is counted in ticks, so that a node that stood still does not take its peers for silent. */
+/**
+ * Silence is counted in ticks, so that a node that stood still does not take its peers for silent.
+ */
 function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   return (
     heardAtTick !== undefined &&
@@ -146,6 +153,7 @@ function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
 
 function reportSilentLeader(replicas: Replicas, raft: Raft, leader: ReplicaId): void {
   reportSilent(raft, leader);
-  // The queue of campaigns spreads them, so the random part of the timeout would only add to the outage.
+  // The queue of campaigns spreads them, so the random part of the timeout would only add to the
+  // outage.
   if (isCrowded(replicas)) reportUnreachable(raft, leader);
 }

@@ -1,5 +1,6 @@
-// Decides when a replica sleeps and when it wakes. A sleeping core takes messages as always and only gets no ticks, so
-// safety does not depend on anything here. Liveness rests on one rule: a replica that wakes tells its partners.
+// Decides when a replica sleeps and when it wakes. A sleeping core takes messages as always and
+// only gets no ticks, so safety does not depend on anything here. Liveness rests on one rule: a
+// replica that wakes tells its partners.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogPosition } from '../../../raft/log.ts';
@@ -12,7 +13,11 @@ import { isRunning, type Partition } from '../state/partition.ts';
 import type { Notice, PulseExchange, Sleep } from '../state/ticks/quiet.ts';
 import { guard, watch } from '../turns.ts';
 
-/** Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each tick of a watched replica. @returns whether a leader has fallen asleep */
+/**
+ * Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each
+ * tick of a watched replica.
+ * @returns whether a leader has fallen asleep
+ */
 export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const { quiet, raft } = partition;
   if (quiet.sleep !== undefined) {
@@ -35,7 +40,10 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   return true;
 }
 
-/** Whether the partition's last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
+/**
+ * Whether the partition's last writes followed each other closely. Falling asleep between them
+ * would cost more than the heartbeats.
+ */
 function isSteady({ pace }: Partition): boolean {
   return pace !== undefined && pace.streak > 1;
 }
@@ -50,7 +58,10 @@ export function wake(replicas: Replicas, partition: Partition): void {
   watch(replicas, partition);
 }
 
-/** Ends the sleep of one follower. The leader's next review lets the leader sleep on if the other replicas are a quorum. */
+/**
+ * Ends the sleep of one follower. The leader's next review lets the leader sleep on if the other
+ * replicas are a quorum.
+ */
 export function dismissFollower({ id, quiet }: Partition, exchange: PulseExchange): void {
   if (quiet.sleep === undefined) return;
   notify(exchange, id, undefined);
@@ -60,7 +71,10 @@ export function dismissFollower({ id, quiet }: Partition, exchange: PulseExchang
   };
 }
 
-/** A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake nobody. */
+/**
+ * A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake
+ * nobody.
+ */
 export function noteCandidate(
   replicas: Replicas,
   partition: Partition,
@@ -70,7 +84,10 @@ export function noteCandidate(
   if (partners.some(({ replicaId }) => replicaId === candidate)) wake(replicas, partition);
 }
 
-/** Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes its leader. */
+/**
+ * Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes
+ * its leader.
+ */
 export function handleNotice(
   replicas: Replicas,
   exchange: PulseExchange,
@@ -78,7 +95,8 @@ export function handleNotice(
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
-    // The leader needs no answer to its notice, and would take an answer for the end of its next sleep.
+    // The leader needs no answer to its notice, and would take an answer for the end of its next
+    // sleep.
     if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
     wake(replicas, partition);
     watch(replicas, partition);
@@ -101,14 +119,20 @@ function canSleepOn(replicas: Replicas, partition: Partition, sleep: Sleep): boo
   return raft.role !== Role.leader || sleepingFollowers(replicas, raft) !== undefined;
 }
 
-/** Whether the replica runs with this leader and term, and has committed a log that ends at this index. */
+/**
+ * Whether the replica runs with this leader and term, and has committed a log that ends at this
+ * index.
+ */
 function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
   const { raft } = partition;
   if (!isRunning(partition) || raft.leader !== leader || raft.currentTerm !== term) return false;
   return raft.log.lastIndex === index && raft.log.commitIndex === index;
 }
 
-/** The followers that a leader can sleep with: all but those that are down. Undefined while the leader needs its ticks. */
+/**
+ * The followers that a leader can sleep with: all but those that are down. Undefined while the
+ * leader needs its ticks.
+ */
 function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | undefined {
   const { log, confState } = raft;
   if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
@@ -117,7 +141,8 @@ function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | un
   const present = new Map([[raft.id, true]]);
   for (const [id, { state, matchIndex, isRecentlyActive }] of raft.progress) {
     if (id === raft.id) continue;
-    // A replica without an exchange belongs to a removed or readmitted node, and the leader has yet to replace it.
+    // A replica without an exchange belongs to a removed or readmitted node, and the leader has yet
+    // to replace it.
     const exchange = replicas.quiet.exchanges.get(id);
     if (exchange?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
     if (exchange?.state !== 'up' || !isRecentlyActive) return undefined;

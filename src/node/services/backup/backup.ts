@@ -1,5 +1,6 @@
-// Backs up a running cluster as one stream: the partition map, and a copy of each of its partitions at some committed entry. The
-// backup contains everything that was acknowledged before it began. `cut.ts` chooses the copies.
+// Backs up a running cluster as one stream: the partition map, and a copy of each of its partitions
+// at some committed entry. The backup contains everything that was acknowledged before it began.
+// `cut.ts` chooses the copies.
 
 import { createHash } from 'node:crypto';
 import { utf8Bytes } from '../../../base/bytes.ts';
@@ -24,7 +25,10 @@ import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 
 type Copy = Omit<HeldCopy, 'free'>;
 
-/** Bytes after which the backup yields to the event loop. A store and a receiver that work in memory would never yield. */
+/**
+ * Bytes after which the backup yields to the event loop. A store and a receiver that work in memory
+ * would never yield.
+ */
 export const turnBytesMax = 1_048_576;
 
 /**
@@ -57,10 +61,12 @@ export async function* backUp(
 
 async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
   const { services } = cut;
-  // Every leader has answered, so this timestamp is not below the timestamp of any acknowledged entry.
+  // Every leader has answered, so this timestamp is not below the timestamp of any acknowledged
+  // entry.
   const timestamp = services.time.hybrid.now();
   try {
-    // The receiver learns that the backup has begun before the snapshots are taken, which may take long.
+    // The receiver learns that the backup has begun before the snapshots are taken, which may take
+    // long.
     yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(0, 'state')));
     await holdStates(cut);
     const partitions = [yield* contentOf(cut, 0, systemCopy(cut))];

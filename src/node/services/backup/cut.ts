@@ -1,5 +1,6 @@
-// Finds copies of all partitions that fit one version of the map, so that every key is in exactly one of them. A split or merge
-// costs only the copies of its own partitions (docs/internals/storage.md#taking-a-backup).
+// Finds copies of all partitions that fit one version of the map, so that every key is in exactly
+// one of them. A split or merge costs only the copies of its own partitions
+// (docs/internals/storage.md#taking-a-backup).
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -24,7 +25,10 @@ import { type CaughtUp, catchUpThere, holdThere } from './remote-copies.ts';
 const readsMax = 64;
 /** Snapshots that are taken at a time; each may hold a whole state in memory. */
 const snapshotsMax = 2;
-/** Rounds for the partitions that have changed. The pauses between them add up to about 30 election timeouts. */
+/**
+ * Rounds for the partitions that have changed. The pauses between them add up to about 30 election
+ * timeouts.
+ */
 const roundsMax = 128;
 
 interface Source extends VersionedRange, CaughtUp {
@@ -40,14 +44,20 @@ export interface Cut extends BackupWork {
   readonly sources: Map<PartitionId, Source>;
 }
 
-/** Finds, for every partition, a replica that has everything acknowledged so far. Nothing is held yet. */
+/**
+ * Finds, for every partition, a replica that has everything acknowledged so far. Nothing is held
+ * yet.
+ */
 export async function beginCut(work: BackupWork): Promise<Cut> {
   const cut: Cut = { ...work, ...(await readMap(work)), sources: new Map() };
   await complete(cut, () => findSources(cut));
   return cut;
 }
 
-/** Holds all states; the map is final then. Logs cannot be split, and are held only while they are copied. */
+/**
+ * Holds all states; the map is final then. Logs cannot be split, and are held only while they are
+ * copied.
+ */
 export function holdStates(cut: Cut): Promise<void> {
   return complete(cut, async () => {
     await findSources(cut);
@@ -99,7 +109,8 @@ async function readMap(work: BackupWork): Promise<Pick<Cut, 'map' | 'system'>> {
   const system = await catchUp(work, { partitionId: 0, rangeVersion: 0 });
   if (system.nodeId !== services.settings.nodeId)
     await refreshMap(services.control, stepLimits(work));
-  // Left out: the target of a split that has no keys yet, and the source of a merge that has none any more.
+  // Left out: the target of a split that has no keys yet, and the source of a merge that has none
+  // any more.
   const entries = [...services.cluster.map.entries.values()].filter(
     ({ partitionId, range }) =>
       range !== undefined || changeOf(services.cluster.map, partitionId) === undefined,
@@ -137,7 +148,10 @@ async function hold(cut: Cut, source: Source): Promise<HeldCopy> {
   return source.copy;
 }
 
-/** A partition that has changed loses its source. Other errors are thrown when no work is under way, so no hold is missed. */
+/**
+ * A partition that has changed loses its source. Other errors are thrown when no work is under way,
+ * so no hold is missed.
+ */
 async function forEach<Range extends VersionedRange>(
   cut: Cut,
   { ranges, countMax }: { readonly ranges: readonly Range[]; readonly countMax: number },

@@ -1,5 +1,6 @@
-// Holds a replica's state, or its log if it takes no snapshots, for a backup of this node or of a peer. A state is written to
-// this node's disk first, so a slow receiver blocks neither the state machine nor the application of entries.
+// Holds a replica's state, or its log if it takes no snapshots, for a backup of this node or of a
+// peer. A state is written to this node's disk first, so a slow receiver blocks neither the state
+// machine nor the application of entries.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -155,7 +156,8 @@ async function holdEntries(
 ): Promise<HeldCopy> {
   const { services } = work;
   const { id: partitionId, raft, applying } = partition;
-  // A snapshot from the leader has replaced the log but is not restored yet: wait for the state machine.
+  // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
+  // machine.
   while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
   checkHas(services, partition, wanted);
   const { lastApplied: index } = applying;

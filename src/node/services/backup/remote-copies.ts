@@ -1,5 +1,6 @@
-// Copies the partitions of which the node that makes a backup has no replica. The leader holds a copy for that node, and
-// sends the copy piece by piece. Every call may be repeated. A hold that is not renewed ends by itself.
+// Copies the partitions of which the node that makes a backup has no replica. The leader holds a
+// copy for that node, and sends the copy piece by piece. Every call may be repeated. A hold that is
+// not renewed ends by itself.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -33,7 +34,10 @@ import {
   type WantedCopy,
 } from './local-copies.ts';
 
-/** Election timeouts for which a hold lasts, and after which the node that makes the backup renews it. */
+/**
+ * Election timeouts for which a hold lasts, and after which the node that makes the backup renews
+ * it.
+ */
 const holdElections = 120;
 const renewalElections = 30;
 

@@ -1,5 +1,7 @@
-// Replaces the state of a replica by the state of a replica that the operator trusts. The replica pauses, copies a snapshot of the trusted one as a backup would, applies its own log up to that snapshot's index, and there stores and restores the copy. Its log, term
-// and vote stay, so the partition never has fewer voters.
+// Replaces the state of a replica by the state of a replica that the operator trusts. The replica
+// pauses, copies a snapshot of the trusted one as a backup would, applies its own log up to that
+// snapshot's index, and there stores and restores the copy. Its log, term and vote stay, so the
+// partition never has fewer voters.
 
 import { flag, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -86,7 +88,8 @@ export async function rebuild(
     const { index, groups } = comparison;
     const isApart =
       groups.filter((group) => group.includes(target) || group.includes(source)).length > 1;
-    // A read may have changed the trusted state since its snapshot, which an idle replica would give again and again.
+    // A read may have changed the trusted state since its snapshot, which an idle replica would
+    // give again and again.
     if (isRenewing || !isApart || index !== copiedIndex) return comparison;
   }
 }
@@ -184,7 +187,10 @@ async function rebuildHere(work: Work): Promise<LogIndex> {
   return copiedIndex;
 }
 
-/** A leader must not be rebuilt: it has judged unapplied writes by its ledger, and the snapshot replaces the ledger too. */
+/**
+ * A leader must not be rebuilt: it has judged unapplied writes by its ledger, and the snapshot
+ * replaces the ledger too.
+ */
 function checkFollowing({ services, partition }: Work): void {
   if (!isLeading(services.replicas, partition)) return;
   const reason =
@@ -194,7 +200,10 @@ function checkFollowing({ services, partition }: Work): void {
   throw busy(partition, reason);
 }
 
-/** Calls `use` while the replica stands at `index`. Once `use` has begun, it is awaited even after the deadline. */
+/**
+ * Calls `use` while the replica stands at `index`. Once `use` has begun, it is awaited even after
+ * the deadline.
+ */
 function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promise<void> {
   const { services, partition, signal } = work;
   let using: Promise<void> | undefined;

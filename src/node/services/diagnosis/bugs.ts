@@ -1,11 +1,15 @@
-// Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of each partition.
+// Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of
+// each partition.
 
 import type { ApplyBug } from '../../../typed/instance.ts';
 import { observeMassEvent } from '../../replica/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
-/** Every command may meet the same bug. So in one period, a partition logs at most `messagesMax` different bugs, each once. */
+/**
+ * Every command may meet the same bug. So in one period, a partition logs at most `messagesMax`
+ * different bugs, each once.
+ */
 export const bugLogLimits = { periodMs: 10_000, messagesMax: 8 } as const;
 
 export function noteBug(services: Services, { partitionId, index, error }: ApplyBug): void {

@@ -12,7 +12,10 @@ export function clockFindings({ own, reports }: Facts): Finding[] {
   return [...differences, ...reports.filter((report) => !isStillOff(report)).flatMap(jumpFinding)];
 }
 
-/** A clock is blamed only if more than half of the known clocks agree with each other and differ from it. */
+/**
+ * A clock is blamed only if more than half of the known clocks agree with each other and differ
+ * from it.
+ */
 function differenceFindings(own: NodeReport): Finding[] {
   const self = { nodeId: own.nodeId, aheadMs: 0, errorMs: 0 };
   type Reading = typeof self;

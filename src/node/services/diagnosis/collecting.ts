@@ -1,4 +1,5 @@
-// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses one call is not asked again.
+// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held
+// up; a peer that misses one call is not asked again.
 
 import { nextTurn } from '../../../base/sleep.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';

@@ -1,5 +1,6 @@
-// The rules for nodes that have no contact: why, and which side is at fault. The reason of the last attempt to connect tells
-// the causes apart. A node that fails with all of its peers in the same way is taken to be the odd one itself.
+// The rules for nodes that have no contact: why, and which side is at fault. The reason of the last
+// attempt to connect tells the causes apart. A node that fails with all of its peers in the same
+// way is taken to be the odd one itself.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
@@ -9,7 +10,10 @@ import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shar
 import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
 
-/** Our own error codes, and the texts of the system and of OpenSSL. The first pattern that fits counts. */
+/**
+ * Our own error codes, and the texts of the system and of OpenSSL. The first pattern that fits
+ * counts.
+ */
 const signs = [
   [/^NOT_AUTHENTICATED/, 'wrong-secret'],
   [
@@ -44,7 +48,8 @@ interface Complaint {
 
 export function contactFindings(facts: Facts): Finding[] {
   const members = new Set([facts.own.nodeId, ...facts.own.connections.map(({ peer }) => peer)]);
-  // A node with an expired certificate says so in its own report, which explains the failures in both directions.
+  // A node with an expired certificate says so in its own report, which explains the failures in
+  // both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
   const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
   const complaints = facts.reports

@@ -1,4 +1,5 @@
-// What the rules get to see, and the conclusions that several of them draw. The rules are pure functions of these facts.
+// What the rules get to see, and the conclusions that several of them draw. The rules are pure
+// functions of these facts.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -15,7 +16,10 @@ export interface Facts {
   readonly reports: readonly NodeReport[];
   /** The members that should have reported and have not. Empty if no peer was to be asked. */
   readonly absences: ReadonlyMap<NodeId, Absence>;
-  /** The partitions that were asked about, each with the reports of its replicas. Followers that are well may be missing. */
+  /**
+   * The partitions that were asked about, each with the reports of its replicas. Followers that are
+   * well may be missing.
+   */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
@@ -30,7 +34,10 @@ export function bestReplica(replicas: readonly ReplicaReport[]): ReplicaReport |
   )[0];
 }
 
-/** The node that says that it leads, or else a node that others name as the leader and that has not reported. */
+/**
+ * The node that says that it leads, or else a node that others name as the leader and that has not
+ * reported.
+ */
 export function leaderAmong(replicas: readonly ReplicaReport[]): NodeId | undefined {
   const best = bestReplica(replicas);
   if (best?.leader === best?.nodeId) return best?.leader;
@@ -39,7 +46,10 @@ export function leaderAmong(replicas: readonly ReplicaReport[]): NodeId | undefi
   return replicas.find(isUndenied)?.leader;
 }
 
-/** The committed entries that a replica lacks. A new leader does not know their number before the replica has answered. */
+/**
+ * The committed entries that a replica lacks. A new leader does not know their number before the
+ * replica has answered.
+ */
 export function lagOf(commitIndex: LogIndex, matchIndex: LogIndex): number | undefined {
   return matchIndex === 0 && commitIndex > 0 ? undefined : Math.max(0, commitIndex - matchIndex);
 }

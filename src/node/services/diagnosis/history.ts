@@ -1,4 +1,5 @@
-// Keeps the history (`state/diagnosis.ts`) by looking at the node at every tick, so that the path of a write pays nothing for it.
+// Keeps the history (`state/diagnosis.ts`) by looking at the node at every tick, so that the path
+// of a write pays nothing for it.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
@@ -49,7 +50,8 @@ function noteSyncs(
   const { writer } = services.replicas;
   const count = writer.syncCount - history.syncCount;
   if (count === 0) return;
-  // A store that blocks measures its own time. With any other store, a blocked event loop hears late of a sync, through no fault of the disk.
+  // A store that blocks measures its own time. With any other store, a blocked event loop hears
+  // late of a sync, through no fault of the disk.
   const lostMs = latenessMs < services.settings.tickMs ? 0 : latenessMs;
   const meanMs = (storeMs || Math.max(0, writer.syncMs - history.syncMs - lostMs)) / count;
   if (history.syncs.push({ atMs: nowMs(services), meanMs }) > syncSamplesMax) history.syncs.shift();
@@ -86,7 +88,10 @@ function noteDelays(services: Services): void {
   services.history.delays = all;
 }
 
-/** Measures times, not distances: under load, a healthy replica is always thousands of entries behind. */
+/**
+ * Measures times, not distances: under load, a healthy replica is always thousands of entries
+ * behind.
+ */
 function delaysOf(
   services: Services,
   { id, raft, applying }: Partition,

@@ -67,7 +67,10 @@ function recentSyncMs(services: Services): number | undefined {
   return times.length < syncSamplesMin ? undefined : times[(times.length - 1) >> 1];
 }
 
-/** For how long the present write has been running, without the time for which the event loop stood still. */
+/**
+ * For how long the present write has been running, without the time for which the event loop stood
+ * still.
+ */
 function busyMs(services: Services): number {
   const { busySinceMs = Number.POSITIVE_INFINITY } = services.replicas.writer;
   const sinceMs = Math.max(busySinceMs, services.history.blocked?.atMs ?? busySinceMs);

@@ -1,5 +1,5 @@
-// The rules for partitions. Each rule gives the symptoms of one partition. Symptoms with the same cause and node become one finding,
-// with the evidence of the first few.
+// The rules for partitions. Each rule gives the symptoms of one partition. Symptoms with the same
+// cause and node become one finding, with the evidence of the first few.
 
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -59,7 +59,9 @@ export function partitionFindings(facts: Facts, roots: readonly Finding[]): Find
   return [...Map.groupBy(symptoms, ({ summary }) => summary).values()].flatMap(findingOf);
 }
 
-/** Spares the rules for the thousands of partitions of which only a sleeping leader has reported. */
+/**
+ * Spares the rules for the thousands of partitions of which only a sleeping leader has reported.
+ */
 function isPlainlyWell([only, other]: readonly ReplicaReport[]): boolean {
   if (only === undefined || other !== undefined || only.leader !== only.nodeId) return false;
   return only.isAsleep && only.applyDelayMs === 0 && !only.log.isLong;
@@ -91,7 +93,9 @@ function hasFault({ faults }: Case, nodeId: NodeId, causes: readonly FindingCaus
   return causes.some((cause) => faults.get(nodeId) === cause);
 }
 
-/** Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why. */
+/**
+ * Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why.
+ */
 function isHidden(known: Case, nodeId: NodeId): boolean {
   const { own } = known;
   if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;

@@ -42,7 +42,10 @@ export function replicaReport(services: Services, partition: Partition): Replica
   };
 }
 
-/** Whether a rule might find something in the replica's report. The check is cheap enough for all replicas. */
+/**
+ * Whether a rule might find something in the replica's report. The check is cheap enough for all
+ * replicas.
+ */
 export function isRemarkable(services: Services, partition: Partition): boolean {
   if (leaderNode(services.replicas, partition) === undefined) return true;
   return services.history.delays.has(partition.id) || isLogLong(services, partition);
@@ -69,7 +72,10 @@ function delayMs(services: Services, partition: Partition, awaited: Awaited): nu
   return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
 }
 
-/** The index up to which the node has confirmed the leader's log; 0 if it has confirmed nothing. What a lost directory had confirmed is void. */
+/**
+ * The index up to which the node has confirmed the leader's log; 0 if it has confirmed nothing.
+ * What a lost directory had confirmed is void.
+ */
 export function confirmedIndex(
   services: Services,
   nodeId: NodeId,

@@ -1,4 +1,5 @@
-// Makes the findings from the facts: first the root causes on the nodes, then what follows from them for the partitions.
+// Makes the findings from the facts: first the root causes on the nodes, then what follows from
+// them for the partitions.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
@@ -16,7 +17,8 @@ import { stateFindings } from './state-rules.ts';
 export function findingsOf(facts: Facts): Finding[] {
   const { own, reports } = facts;
   const failure = failureFinding(own);
-  // A node that is refused or has failed hears nothing of the cluster, so everything else that it knows is out of date.
+  // A node that is refused or has failed hears nothing of the cluster, so everything else that it
+  // knows is out of date.
   if (failure !== undefined) return [failure];
   const contacts = contactFindings(facts);
   const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(facts)]);

@@ -1,4 +1,6 @@
-// The facts about the states that a node holds: its memory, their sizes, what is wrong with them, and its clock. These facts travel in a call of their own, because a release has fixed the format of the other facts.
+// The facts about the states that a node holds: its memory, their sizes, what is wrong with them,
+// and its clock. These facts travel in a call of their own, because a release has fixed the format
+// of the other facts.
 
 import {
   type Codec,

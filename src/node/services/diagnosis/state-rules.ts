@@ -1,4 +1,5 @@
-// The rules for the states that nodes hold: memory that runs out, replicas that differ, and bugs of the state machine.
+// The rules for the states that nodes hold: memory that runs out, replicas that differ, and bugs of
+// the state machine.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import { durationText, few, listed, sizeText } from '../../../base/wording.ts';
@@ -12,7 +13,9 @@ import type {
 import type { Facts } from './facts.ts';
 import { about, partitionsText } from './partition-rules.ts';
 
-/** Differences that get a finding each. One mistake in a state machine shows in all its partitions. */
+/**
+ * Differences that get a finding each. One mistake in a state machine shows in all its partitions.
+ */
 export const differencesMax = 5;
 
 const limitNames: Readonly<Record<MemoryLimit, string>> = {

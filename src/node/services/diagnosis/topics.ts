@@ -35,7 +35,10 @@ const listMax = 65_536;
 
 export interface ReplicasRequest {
   readonly partitionIds: readonly PartitionId[];
-  /** These nodes report too. A follower of one of them is left out, unless something about it is remarkable. */
+  /**
+   * These nodes report too. A follower of one of them is left out, unless something about it is
+   * remarkable.
+   */
   readonly leaders: readonly NodeId[];
 }
 

@@ -1,5 +1,5 @@
-// The change feed: turns pages of a log into what the application sees. A feed is only a position and one page, and asks for
-// the next page when its consumer has taken the last entry.
+// The change feed: turns pages of a log into what the application sees. A feed is only a position
+// and one page, and asks for the next page when its consumer has taken the last entry.
 
 import { assert } from '../../../base/assert.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -61,7 +61,10 @@ export async function* feedOf(
   }
 }
 
-/** Where a feed begins in a log with gaps. @throws ENTRIES_COMPACTED its position is from another history */
+/**
+ * Where a feed begins in a log with gaps.
+ * @throws ENTRIES_COMPACTED its position is from another history
+ */
 async function storedStart(
   services: Services,
   partitionId: PartitionId,
@@ -85,7 +88,8 @@ async function announce(
   { signal, onMove }: FeedOptions,
 ): Promise<void> {
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: signal ?? undefined };
-  // The consumer may open the target's feed at once, so this node must know that partition. The map spreads from any peer.
+  // The consumer may open the target's feed at once, so this node must know that partition. The map
+  // spreads from any peer.
   await poll(services.peers, limits, () => services.cluster.map.version >= move.rangeVersion);
   if (signal?.aborted) throw aborted(signal, false);
   if (onMove === undefined) throw keysMoved(move);

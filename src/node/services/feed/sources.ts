@@ -1,5 +1,5 @@
-// Finds a feed's next page: in this node's log, or else in that of any peer. Committed entries are the same everywhere, so
-// the source may change from one page to the next.
+// Finds a feed's next page: in this node's log, or else in that of any peer. Committed entries are
+// the same everywhere, so the source may change from one page to the next.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { isMerged, isRetired } from '../../../cluster/partition-map.ts';
@@ -77,7 +77,8 @@ export async function nextPage(services: Services, cursor: Cursor): Promise<read
     else if (!isServed(partition, fromIndex))
       await untilApplied(replicas, partition, { waitMs, signal, isPatient: false });
     else {
-      // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few are left hanging.
+      // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few
+      // are left hanging.
       const restMs = deadlineMs - nowMs(services);
       const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
       const entries = await storedPage(replicas, partition, fromIndex, limits);
@@ -98,7 +99,10 @@ function noteServed(services: Services, partitionId: PartitionId, entries: reado
     noteShown(services.replicas, partition, entries.at(-1)?.index ?? 0);
 }
 
-/** Whether the partition has reached the cursor. A node without a log of it asks its peers. @throws as `entries` */
+/**
+ * Whether the partition has reached the cursor. A node without a log of it asks its peers.
+ * @throws as `entries`
+ */
 export async function isReached(services: Services, cursor: Cursor): Promise<boolean> {
   const { partitionId, nextIndex: fromIndex } = cursor;
   const limits = limitsOf(services, cursor.options, searchMsMax);
@@ -157,7 +161,9 @@ async function askPeers(
 }
 
 /**
- * Where the longest log begins. A replica that is behind `fromIndex` may catch up when it has a leader again, but a replica that has missed its removal never does. So once patience has ended, only the logs that have compacted the entry count.
+ * Where the longest log begins. A replica that is behind `fromIndex` may catch up when it has a
+ * leader again, but a replica that has missed its removal never does. So once patience has ended,
+ * only the logs that have compacted the entry count.
  */
 function firstIndexOf(
   { firstIndexes }: Lack,
@@ -176,7 +182,10 @@ function isHeldHere(services: Services, { partitionId, fromIndex }: PageRequest)
   return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
 }
 
-/** Throws if waiting will not help. @param storedFirst where the longest log that was found begins */
+/**
+ * Throws if waiting will not help.
+ * @param storedFirst where the longest log that was found begins
+ */
 function checkComing(
   services: Services,
   request: PageRequest,

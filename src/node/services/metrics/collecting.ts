@@ -1,4 +1,5 @@
-// Gives the rows of the table their present values. This work is done when somebody asks, never on the path of a write.
+// Gives the rows of the table their present values. This work is done when somebody asks, never on
+// the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Finding, Metric } from '../../shared/index.ts';
@@ -18,7 +19,10 @@ export function metricsOf(services: Services): Metric[] {
   );
 }
 
-/** The metric `kommander.findings`, for a server that has findings of its own before its node has opened. */
+/**
+ * The metric `kommander.findings`, for a server that has findings of its own before its node has
+ * opened.
+ */
 export function findingsMetric(nodeId: NodeId, findings: readonly Finding[]): Metric {
   return measured(nodeId, findingsRow, { findings });
 }

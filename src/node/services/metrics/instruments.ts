@@ -1,5 +1,6 @@
-// The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the SDK collects. The API has no
-// observable histogram, so durations are held until the collection and recorded in one loop, which is cheaper than one by one.
+// The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the
+// SDK collects. The API has no observable histogram, so durations are held until the collection and
+// recorded in one loop, which is cheaper than one by one.
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -48,7 +49,10 @@ export function openInstruments(
   };
 }
 
-/** A series that has ended gets a last value of 0: SDKs repeat the last one, and a finding would never clear. */
+/**
+ * A series that has ended gets a last value of 0: SDKs repeat the last one, and a finding would
+ * never clear.
+ */
 function observerOf(
   metrics: () => Metric[],
   observables: ReadonlyMap<string, Observable>,

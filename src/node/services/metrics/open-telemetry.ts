@@ -1,5 +1,6 @@
-// Connects a node to the providers that the application has registered with OpenTelemetry, before or after the node was opened.
-// The providers are taken from the global registry that all copies of the API share. So the package is never loaded, and may be anywhere, also in a bundle.
+// Connects a node to the providers that the application has registered with OpenTelemetry, before
+// or after the node was opened. The providers are taken from the global registry that all copies of
+// the API share. So the package is never loaded, and may be anywhere, also in a bundle.
 
 import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../../base/release.ts';

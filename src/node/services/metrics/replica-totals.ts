@@ -1,4 +1,5 @@
-// Sums and maxima over the replicas of a node, in one pass. The totals stand in for series per partition, of which there would be too many.
+// Sums and maxima over the replicas of a node, in one pass. The totals stand in for series per
+// partition, of which there would be too many.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Partition } from '../../replica/index.ts';

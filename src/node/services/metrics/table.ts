@@ -1,6 +1,6 @@
-// The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made from it. The values of a label
-// come from a closed list or are members of the cluster: never a key or a text of the application, and a partition only in the
-// one series of the largest states.
+// The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made
+// from it. The values of a label come from a closed list or are members of the cluster: never a key
+// or a text of the application, and a partition only in the one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
@@ -345,7 +345,9 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
   },
 ];
 
-/** @param usual these codes begin at 0, because `rate()` misses the step with which a series appears */
+/**
+ * @param usual these codes begin at 0, because `rate()` misses the step with which a series appears
+ */
 function failuresOf({ failures }: CallCounts, usual: readonly ErrorCode[]): Series[] {
   const zeros = Object.fromEntries(usual.map((code) => [code, 0]));
   return labelled(Object.entries({ ...zeros, ...failures }));

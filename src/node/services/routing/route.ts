@@ -1,5 +1,5 @@
-// Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica or, without one, to the
-// leader.
+// Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica
+// or, without one, to the leader.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
@@ -42,7 +42,10 @@ export function routeOf(services: Services, key: unknown): Route {
   return new KeyRoute(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));
 }
 
-/** A class, because making an object with a getter of its own costs more than a read. The functions also work when they are detached. */
+/**
+ * A class, because making an object with a getter of its own costs more than a read. The functions
+ * also work when they are detached.
+ */
 class KeyRoute implements Route {
   readonly #owner: () => PartitionId;
   readonly replicate: Route['replicate'];
@@ -139,7 +142,10 @@ export async function query(
   return await retry(services.peers, read, read.mayForward ? whenMisrouted : whenMoved, attempt);
 }
 
-/** A local query must not depend on another node: without a leader, this node's lagging replica answers. */
+/**
+ * A local query must not depend on another node: without a leader, this node's lagging replica
+ * answers.
+ */
 async function queryThereIfLed(
   replicas: Replicas,
   partition: Partition,

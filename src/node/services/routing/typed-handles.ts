@@ -1,4 +1,5 @@
-// Typed handles. They encode commands, make the ordinary calls of the node, and turn failed commands into rejections.
+// Typed handles. They encode commands, make the ordinary calls of the node, and turn failed
+// commands into rejections.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
@@ -28,7 +29,10 @@ import type {
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
 
-/** What a typed handle needs of its node. It gets no host, because the host may be in another thread. */
+/**
+ * What a typed handle needs of its node. It gets no host, because the host may be in another
+ * thread.
+ */
 export interface Owner {
   readonly node: KommanderNode;
   /** @throws UNKNOWN_PARTITION */
@@ -99,8 +103,9 @@ function typedCalls<State, Command, Result, Queries>(
   target: Target,
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
-  // One check is enough for a key too: a range passes only to partitions of the same machine.
-  // A merged partition has no machine any more. Its feed may still be served, and the other calls say where to go.
+  // One check is enough for a key too: a range passes only to partitions of the same machine. A
+  // merged partition has no machine any more. Its feed may still be served, and the other calls say
+  // where to go.
   const firstId = target.partitionId();
   const checkHeap = owner.isMerged(firstId)
     ? undefined
@@ -139,7 +144,8 @@ function typedCalls<State, Command, Result, Queries>(
             restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
           );
         }, options);
-        // If a restore began after the node had admitted the read, the read has waited for the restore, and must be admitted anew.
+        // If a restore began after the node had admitted the read, the read has waited for the
+        // restore, and must be admitted anew.
         if (restoring === undefined) return answer as never;
       }
     },
@@ -164,7 +170,10 @@ function instanceFor(
   );
 }
 
-/** Copies an answer. A part of the state would change in the caller's hands, and a change by the caller would reach only this replica. */
+/**
+ * Copies an answer. A part of the state would change in the caller's hands, and a change by the
+ * caller would reach only this replica.
+ */
 function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): unknown {
   try {
     return copyOf(answer, checkHeap);

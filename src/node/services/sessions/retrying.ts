@@ -1,5 +1,5 @@
-// Brings a request of the ledger to the leader, and repeats it until its outcome is known or its time is over. The leader gives at
-// most one of the attempts an effect.
+// Brings a request of the ledger to the leader, and repeats it until its outcome is known or its
+// time is over. The leader gives at most one of the attempts an effect.
 
 import { must } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
@@ -23,7 +23,10 @@ import type { LedgerRequest, RoutedCommit, WaitLimits } from '../../shared/index
 import { ledgerPayload, nowMs, unpackResults } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
-/** Where a request goes. With a hash, each attempt goes to the partition that owns the hash then. Without one, it goes to the partition, as long as its range stays the same. */
+/**
+ * Where a request goes. With a hash, each attempt goes to the partition that owns the hash then.
+ * Without one, it goes to the partition, as long as its range stays the same.
+ */
 export interface Destination {
   readonly partitionId: PartitionId;
   readonly hash: number | undefined;
@@ -37,13 +40,22 @@ interface Routing {
   readonly limits: WaitLimits;
 }
 
-/** The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not flooded. */
+/**
+ * The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not
+ * flooded.
+ */
 const firstAttemptElectionTimeouts = 2;
 
-/** For how long DISK_FULL is repeated: a leader with a full disk offers its leadership to one voter after the other. */
+/**
+ * For how long DISK_FULL is repeated: a leader with a full disk offers its leadership to one voter
+ * after the other.
+ */
 const handOverElectionTimeouts = 5;
 
-/** Errors that tell the caller to slow down. They are passed on at once, unless the request may have taken effect. */
+/**
+ * Errors that tell the caller to slow down. They are passed on at once, unless the request may have
+ * taken effect.
+ */
 const overloads: ReadonlySet<string> = new Set([
   'QUEUE_FULL',
   'DISK_FULL',
@@ -136,7 +148,11 @@ function readyPartition(services: Services, { partitionId, hash }: Destination):
   return partition;
 }
 
-/** A leader of this release checks for itself that all nodes know sessions. A leader of an earlier release could not say what is wrong. @throws UPGRADE_NEEDED */
+/**
+ * A leader of this release checks for itself that all nodes know sessions. A leader of an earlier
+ * release could not say what is wrong.
+ * @throws UPGRADE_NEEDED
+ */
 function checkUnderstood(services: Services, { ledger, leadership: { found } }: Partition): void {
   if (!isInUse(ledger) && (found === undefined || !peerHas(services.peers, found, 'sessions')))
     checkUpgraded(services.peers, 'sessions');

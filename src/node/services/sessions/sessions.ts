@@ -1,5 +1,6 @@
-// Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger keeps only its last one.
-// A caller names its session by an idempotency key; otherwise the write uses one of the node's own sessions for the time of the call.
+// Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger
+// keeps only its last one. A caller names its session by an idempotency key; otherwise the write
+// uses one of the node's own sessions for the time of the call.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -42,7 +43,8 @@ export async function writeOnce(
   try {
     return await probed(probe, writeIn(services, own, { write, to }));
   } catch (error) {
-    // If the unused sessions of a refused burst were kept, they would displace the sessions that have their places in the ledger.
+    // If the unused sessions of a refused burst were kept, they would displace the sessions that
+    // have their places in the ledger.
     if (isKommanderError(error) && !error.mayHaveCommitted) mayHaveReceipt = own.sequence > 1;
     throw error;
   } finally {
@@ -52,7 +54,10 @@ export async function writeOnce(
   }
 }
 
-/** Each partition has sessions of its own. Otherwise every session would come to have a receipt in every partition. */
+/**
+ * Each partition has sessions of its own. Otherwise every session would come to have a receipt in
+ * every partition.
+ */
 function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] {
   const partition = partitionOf(services.replicas, partitionId);
   const known = services.sessions.idle.get(partition);
@@ -107,7 +112,8 @@ async function writeIn(
       nowMs(services) - begunMs >= graceMs(services.replicas);
     if (submission.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
-    // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may begin anew.
+    // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may
+    // begin anew.
     knownStamp = Math.max(stamp, forgottenStamp);
     if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }

@@ -1,4 +1,5 @@
-// What a node keeps for its own backup, and for the backups of peers that lack a replica which this node has.
+// What a node keeps for its own backup, and for the backups of peers that lack a replica which this
+// node has.
 
 import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';

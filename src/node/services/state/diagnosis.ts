@@ -1,5 +1,5 @@
-// What a node remembers to tell a lasting trouble from a brief one. Nothing is kept for a partition that is idle.
-// All times are on the monotonic clock.
+// What a node remembers to tell a lasting trouble from a brief one. Nothing is kept for a partition
+// that is idle. All times are on the monotonic clock.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

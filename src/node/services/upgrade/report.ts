@@ -1,4 +1,6 @@
-// What a node tells for the status of an upgrade: its version, and which of its replicas have caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable read, which leaders of every release serve.
+// What a node tells for the status of an upgrade: its version, and which of its replicas have
+// caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable
+// read, which leaders of every release serve.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';

@@ -1,4 +1,5 @@
-// Judges which nodes may be stopped: those without which every partition keeps a majority of voters that have caught up. Pure.
+// Judges which nodes may be stopped: those without which every partition keeps a majority of voters
+// that have caught up. Pure.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -71,7 +72,10 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
   return votersOutgoing.length === 0 ? voters : [...new Set([...voters, ...votersOutgoing])];
 }
 
-/** Whether one of these members reaches a majority of the voters. They may all be current only through the node that is about to stop. */
+/**
+ * Whether one of these members reaches a majority of the voters. They may all be current only
+ * through the node that is about to stop.
+ */
 function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   const isCut = (one: Member, other: Member): boolean =>
     one.unreached?.includes(other.nodeId) === true;

@@ -1,5 +1,5 @@
-// Collects the status of an upgrade from all members. Members of earlier releases give no reports: they are judged by their
-// connections, and by what leaders say about them.
+// Collects the status of an upgrade from all members. Members of earlier releases give no reports:
+// they are judged by their connections, and by what leaders say about them.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';

@@ -70,10 +70,10 @@ export interface TicketOptions extends WriteOptions {
 
 export interface ReadOptions extends WaitOptions {
   /**
-   * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex, thesis 6.4).
-   * `lease`: the same without asking a quorum each time, provided that no node's clock is fast or slow by more than 5 %.
-   * `bounded`: the read sees every write acknowledged more than `maxStalenessMs` before the call.
-   * `local`: the read sees what this node has applied so far.
+   * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex,
+   * thesis 6.4). `lease`: the same without asking a quorum each time, provided that no node's clock
+   * is fast or slow by more than 5 %. `bounded`: the read sees every write acknowledged more than
+   * `maxStalenessMs` before the call. `local`: the read sees what this node has applied so far.
    */
   readonly consistency?: Consistency;
   /** Milliseconds, 0 … 2^31 - 1. Required with `bounded`, and refused with any other level. */

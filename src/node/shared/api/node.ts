@@ -76,10 +76,10 @@ export type LogKeeper =
   /** This follower is catching up from the log. */
   | { readonly reason: 'catchUp'; readonly nodeId: NodeId | undefined }
   /**
-   * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log. `noCheckpoint`: there has
-   * been no checkpoint yet. `snapshotTransfer`: a replica that is receiving a snapshot will need the entries after
-   * it. `trailingEntries`: the option of this name keeps them. `nextCheckpoint`: the next checkpoint will compact the
-   * log.
+   * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log.
+   * `noCheckpoint`: there has been no checkpoint yet. `snapshotTransfer`: a replica that is
+   * receiving a snapshot will need the entries after it. `trailingEntries`: the option of this name
+   * keeps them. `nextCheckpoint`: the next checkpoint will compact the log.
    */
   | {
       readonly reason:
@@ -156,9 +156,9 @@ export interface NodeStatus {
   readonly clusterId: string;
   readonly incarnation: number;
   /**
-   * `forming`: not all first members have accepted the genesis record yet. `refused`: the data directory is empty,
-   * but the cluster knows this node with another one; the node waits to be readmitted. `removed`: it has left the cluster
-   * and stopped.
+   * `forming`: not all first members have accepted the genesis record yet. `refused`: the data
+   * directory is empty, but the cluster knows this node with another one; the node waits to be
+   * readmitted. `removed`: it has left the cluster and stopped.
    */
   readonly state: 'forming' | 'refused' | 'removed' | 'running' | 'closing' | 'closed' | 'failed';
   /** Why the node is refused or has failed, and what to do. */
@@ -215,7 +215,9 @@ export interface NodeEvents {
     readonly term: Term;
   };
   membershipChanged: { readonly partitionId: PartitionId; readonly confState: ConfState };
-  /** A node has joined, moved, changed its phase or left. A node that was behind may skip versions. */
+  /**
+   * A node has joined, moved, changed its phase or left. A node that was behind may skip versions.
+   */
   rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
   /** This node has a newer partition map. A node that was behind may skip versions. */
   partitionsChanged: { readonly version: number };
@@ -270,12 +272,14 @@ export interface KommanderNode
    * leader to apply it. If no leader is known, the write waits for one until the timeout.
    *
    * @param partitionId 0 … partition count; 0 is the system partition
-   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing
-   * was written; retry
-   * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or `idempotencyKey`
+   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED,
+   *   PROPOSAL_LOST, PARTITION_MOVED nothing was written; retry
+   * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or
+   *   `idempotencyKey`
    * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE,
    * UPGRADE_NEEDED only with `retry` or `idempotencyKey`
-   * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was written; correct the call
+   * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was
+   *   written; correct the call
    * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this
    * node does not take part in the partition
    * @see paper §5.3, §8; dissertation 6.3
@@ -294,9 +298,9 @@ export interface KommanderNode
   ): Promise<CommitResult>;
 
   /**
-   * Makes a checkpoint: replicas whose state machine has `snapshot()` store their state at the checkpoint's entry and
-   * compact the log below it, and a restart begins there. The library makes checkpoints automatically: see the
-   * options `checkpointBytes` and `checkpointEntries`.
+   * Makes a checkpoint: replicas whose state machine has `snapshot()` store their state at the
+   * checkpoint's entry and compact the log below it, and a restart begins there. The library makes
+   * checkpoints automatically: see the options `checkpointBytes` and `checkpointEntries`.
    *
    * @returns the checkpoint's position
    * @throws as `replicate`
@@ -304,13 +308,14 @@ export interface KommanderNode
   checkpoint(partitionId: PartitionId, options?: ReplicateOptions): Promise<CommitResult>;
 
   /**
-   * Keeps the entries from `fromIndex` on in this node's log: compaction stops below the lowest hold of the
-   * partition. Holds exist only in this node's memory, so a restart removes them, and they do not affect other nodes.
-   * If this replica falls so far behind that it gets a snapshot, its log starts after that snapshot, regardless of
-   * holds.
+   * Keeps the entries from `fromIndex` on in this node's log: compaction stops below the lowest
+   * hold of the partition. Holds exist only in this node's memory, so a restart removes them, and
+   * they do not affect other nodes. If this replica falls so far behind that it gets a snapshot,
+   * its log starts after that snapshot, regardless of holds.
    *
    * @param owner 1 to 128 characters; identifies the hold in `status()`
-   * @throws INVALID_ARGUMENT (the entry is already compacted), TOO_MANY_HOLDS (64 in a partition), UNKNOWN_PARTITION
+   * @throws INVALID_ARGUMENT (the entry is already compacted), TOO_MANY_HOLDS (64 in a partition),
+   *   UNKNOWN_PARTITION
    * @throws NODE_CLOSED, WAL_FAILED, NODE_WIPED
    */
   retain(partitionId: PartitionId, fromIndex: LogIndex, owner: string): LogHold;
@@ -329,7 +334,8 @@ export interface KommanderNode
   /**
    * Resolves when the local state machine may be read with the requested consistency.
    *
-   * @throws READ_TIMEOUT, NO_LEADER, NOT_LEADER, QUEUE_FULL, ABORTED, UNKNOWN_PARTITION, NODE_CLOSED
+   * @throws READ_TIMEOUT, NO_LEADER, NOT_LEADER, QUEUE_FULL, ABORTED, UNKNOWN_PARTITION,
+   *   NODE_CLOSED
    */
   read(partitionId: PartitionId, options?: ReadOptions): Promise<ReadResult>;
 
@@ -342,14 +348,15 @@ export interface KommanderNode
   transferLeadership(partitionId: PartitionId, to: NodeId, options?: WaitOptions): Promise<void>;
 
   /**
-   * Changes which nodes of the cluster have replicas of a partition: voters, learners (they receive the log but do
-   * not vote), or none. Several changes form one step (joint consensus): until it is complete, every decision needs a
-   * majority of the old and of the new voters. Any node with a replica accepts the call and forwards it to the leader
-   * like a write. Resolves when only the new voters decide and this node has applied the change.
+   * Changes which nodes of the cluster have replicas of a partition: voters, learners (they receive
+   * the log but do not vote), or none. Several changes form one step (joint consensus): until it is
+   * complete, every decision needs a majority of the old and of the new voters. Any node with a
+   * replica accepts the call and forwards it to the leader like a write. Resolves when only the new
+   * voters decide and this node has applied the change.
    *
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE nothing was changed; correct the call
-   * @throws NOT_LEADER, NO_LEADER, NO_REPLICA, MEMBERSHIP_REFUSED, DISK_FULL, QUEUE_FULL, PROPOSAL_DROPPED,
-   * PROPOSAL_LOST nothing was changed; retry
+   * @throws NOT_LEADER, NO_LEADER, NO_REPLICA, MEMBERSHIP_REFUSED, DISK_FULL, QUEUE_FULL,
+   *   PROPOSAL_DROPPED, PROPOSAL_LOST nothing was changed; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the change may still happen: see `status()`
    * @see dissertation 4.1 to 4.3
    */
@@ -369,8 +376,8 @@ export interface KommanderNode
    * where the partitions are, and waits for any change that somebody else has begun.
    *
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION nothing was changed; correct the call
-   * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of its new voters is not
-   * reachable, or a node runs an earlier version
+   * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of
+   *   its new voters is not reachable, or a node runs an earlier version
    * @throws NO_LEADER nothing was changed; retry
    * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays; call again to continue
    * @see dissertation 4.2.1, 4.3
@@ -395,24 +402,25 @@ export interface KommanderNode
    */
   readmit(nodeId: NodeId, options?: WaitOptions): Promise<ReadmissionResult>;
   /**
-   * Makes this node's replica, if it is a follower, forget its leader before the election timeout, so that it can
-   * vote for another one at once. The leader stays in office, and the replica follows it again after its next
-   * message. Meant for operators and tests that know that a leader is being shut down or is cut off.
+   * Makes this node's replica, if it is a follower, forget its leader before the election timeout,
+   * so that it can vote for another one at once. The leader stays in office, and the replica
+   * follows it again after its next message. Meant for operators and tests that know that a leader
+   * is being shut down or is cut off.
    *
    * @throws UNKNOWN_PARTITION, NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED
    */
   forgetLeader(partitionId: PartitionId): void;
 
   /**
-   * Copies all partitions of the running cluster, as a stream for `saveBackup`. Each partition is copied at one
-   * committed entry, and the copy includes every entry that any node acknowledged before the first piece was
-   * requested. For a state machine with `snapshot()`, the stream contains the state, which also becomes the latest
-   * snapshot, as at a checkpoint; otherwise it contains the log. Only one backup can run at a time; ending the
-   * iteration ends it.
+   * Copies all partitions of the running cluster, as a stream for `saveBackup`. Each partition is
+   * copied at one committed entry, and the copy includes every entry that any node acknowledged
+   * before the first piece was requested. For a state machine with `snapshot()`, the stream
+   * contains the state, which also becomes the latest snapshot, as at a checkpoint; otherwise it
+   * contains the log. Only one backup can run at a time; ending the iteration ends it.
    *
    * @throws QUEUE_FULL another backup is running
-   * @throws NO_LEADER, READ_TIMEOUT, NO_REPLICA, PEER_UNAVAILABLE, PARTITION_BUSY a partition cannot be copied now;
-   * errors are thrown by the iteration
+   * @throws NO_LEADER, READ_TIMEOUT, NO_REPLICA, PEER_UNAVAILABLE, PARTITION_BUSY a partition
+   *   cannot be copied now; errors are thrown by the iteration
    * @throws DISK_FULL, WAL_FAILED, WAL_CORRUPT, NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, ABORTED
    */
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
@@ -420,7 +428,8 @@ export interface KommanderNode
   /**
    * A typed handle for a partition, with the commands, results and state of its machine.
    *
-   * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition another machine
+   * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition
+   *   another machine
    */
   partition<State, Command, Result, Queries>(
     partitionId: PartitionId,

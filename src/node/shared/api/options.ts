@@ -61,8 +61,9 @@ export interface NodeOptions {
    */
   readonly keyRouting?: KeyRouting;
   /**
-   * [Voters of each partition](docs/operate/partitions.md#place-and-balance); 0 means all nodes. The option counts until
-   * the cluster has a factor, which `setBalance` changes. Range: 0 to 1,024. Default: 0.
+   * [Voters of each partition](docs/operate/partitions.md#place-and-balance); 0 means all nodes.
+   * The option counts until the cluster has a factor, which `setBalance` changes. Range: 0 to
+   * 1,024. Default: 0.
    */
   readonly replicationFactor?: number;
   /**
@@ -159,18 +160,19 @@ export interface NodeOptions {
    */
   readonly proposalTimeoutMs?: number;
   /**
-   * Milliseconds for which a leader remembers an [idempotency key](docs/build/writes.md#retries) or the
-   * decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
+   * Milliseconds for which a leader remembers an [idempotency key](docs/build/writes.md#retries) or
+   * the decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
    */
   readonly sessionMs?: number;
   /**
    * Idempotency keys in a partition above which its leader refuses new ones. `retry: true` has
-   * [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000. Default: 100,000.
+   * [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000. Default:
+   * 100,000.
    */
   readonly sessionsMax?: number;
   /**
-   * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back) to
-   * this generation of releases. Range: 1 to 6. Default: 6.
+   * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back)
+   * to this generation of releases. Range: 1 to 6. Default: 6.
    */
   readonly holdGeneration?: number;
   /**
@@ -198,8 +200,8 @@ export interface NodeOptions {
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
    * Bytes of log since the last checkpoint after which the leader [creates
-   * one](docs/build/bytes-and-adapters.md#how-long-the-log-gets), if its last snapshot is not larger;
-   * 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
+   * one](docs/build/bytes-and-adapters.md#how-long-the-log-gets), if its last snapshot is not
+   * larger; 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
   /**
@@ -214,8 +216,9 @@ export interface NodeOptions {
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
-   * Whether writes that may add data are refused when this node's [memory](docs/operate/disks-and-memory.md#memory)
-   * is nearly full, and a state that does not fit is not restored. Default: `true`.
+   * Whether writes that may add data are refused when this node's
+   * [memory](docs/operate/disks-and-memory.md#memory) is nearly full, and a state that does not fit
+   * is not restored. Default: `true`.
    */
   readonly memoryGuard?: boolean;
   /**
@@ -229,13 +232,13 @@ export interface NodeOptions {
    */
   readonly quotaBytes?: number;
   /**
-   * For tests: a `MemoryGauge`, whose `read` gets the `MemoryNeeds` and returns a `MemoryReading`. Default: that of
-   * the process; none with a `clock`.
+   * For tests: a `MemoryGauge`, whose `read` gets the `MemoryNeeds` and returns a `MemoryReading`.
+   * Default: that of the process; none with a `clock`.
    */
   readonly memoryGauge?: MemoryGauge;
   /**
-   * Whether this node [compares replicas](docs/operate/troubleshooting.md#replicas-differ) without being asked.
-   * Default: `true`.
+   * Whether this node [compares replicas](docs/operate/troubleshooting.md#replicas-differ) without
+   * being asked. Default: `true`.
    */
   readonly compareReplicas?: boolean;
 }

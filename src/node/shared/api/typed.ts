@@ -1,4 +1,5 @@
-// The public types of typed handles: the calls of a node in terms of one machine's commands, results and state.
+// The public types of typed handles: the calls of a node in terms of one machine's commands,
+// results and state.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -84,7 +85,8 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
     options?: Omit<ReadOptions, Without>,
   ): Promise<Awaited<Answer>>;
   /**
-   * Calls one of the machine's `queries`: on this node if it has a replica, and on the leader otherwise.
+   * Calls one of the machine's `queries`: on this node if it has a replica, and on the leader
+   * otherwise.
    *
    * @throws REQUEST_REFUSED the query has thrown
    */

@@ -1,5 +1,6 @@
-// The format of a backup: a manifest (JSON) that lists one file per partition, and the stream that carries both from
-// a running node to the receiver. This file accesses neither disks nor nodes (docs/internals/stored-formats.md#backups).
+// The format of a backup: a manifest (JSON) that lists one file per partition, and the stream that
+// carries both from a running node to the receiver. This file accesses neither disks nor nodes
+// (docs/internals/stored-formats.md#backups).
 
 import { createHash } from 'node:crypto';
 import {
@@ -85,8 +86,8 @@ export function encodeManifest({ partitions, ...rest }: BackupManifest): Uint8Ar
 }
 
 /**
- * The end of a manifest: its own checksum. The log positions are stored nowhere else, so a changed digit would go
- * unnoticed.
+ * The end of a manifest: its own checksum. The log positions are stored nowhere else, so a changed
+ * digit would go unnoticed.
  */
 function sealOf(content: string): string {
   return `,"sha256":"${createHash('sha256').update(content).digest('hex')}"}\n`;
@@ -253,7 +254,8 @@ export function* frameOf(kind: FrameKind, bytes: Uint8Array): Generator<Uint8Arr
 }
 
 /**
- * Splits a stream into frames, independent of how it was cut into pieces. One frame is in memory at a time.
+ * Splits a stream into frames, independent of how it was cut into pieces. One frame is in memory at
+ * a time.
  *
  * @throws BACKUP_CORRUPT it is not a backup stream, or it ends within a frame
  */

@@ -1,5 +1,6 @@
-// The genesis record, which every first member of a cluster accepts, and the members that have accepted it, each with
-// the nonce of its data directory. `control/gossip` exchanges this state between nodes.
+// The genesis record, which every first member of a cluster accepts, and the members that have
+// accepted it, each with the nonce of its data directory. `control/gossip` exchanges this state
+// between nodes.
 
 import { createHash } from 'node:crypto';
 import { must } from '../../../base/assert.ts';
@@ -23,7 +24,10 @@ import { decodeMetadata, metaKeys } from './meta.ts';
 /** The nonce of a member's data directory, and the member's replica id with that directory. */
 export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
 
-/** The record that the cluster was formed with, and the directories that take part. @owner control/gossip */
+/**
+ * The record that the cluster was formed with, and the directories that take part.
+ * @owner control/gossip
+ */
 export interface Genesis {
   readonly record: SystemState;
   /** The restored backup's hash, or a `recoveryOrigin`; undefined if the cluster began empty. */
@@ -55,8 +59,8 @@ export function restoredGenesis(acceptance: Acceptance & { readonly origin: stri
 }
 
 /**
- * Accepts a new record on a node that has accepted `former`, was not admitted, and is restarted with other options.
- * It keeps its nonce, which peers may know already.
+ * Accepts a new record on a node that has accepted `former`, was not admitted, and is restarted
+ * with other options. It keeps its nonce, which peers may know already.
  */
 export function acceptedAgain(former: Genesis, record: SystemState, nodeId: NodeId): Genesis {
   const own = must(former.admissions.get(nodeId), 'a node knows its own nonce');
@@ -104,8 +108,8 @@ function replicaIdIn(record: SystemState, nodeId: NodeId): ReplicaId {
 }
 
 /**
- * The cluster's id, derived from the record and its origin. Nodes with different member lists or backups get
- * different ids and refuse each other.
+ * The cluster's id, derived from the record and its origin. Nodes with different member lists or
+ * backups get different ids and refuse each other.
  */
 export function clusterIdOf(genesis: Genesis): string {
   return genesis.recordHash.slice(0, 32);
@@ -285,7 +289,10 @@ function hashOf({ record, origin, gaps }: Pick<Genesis, 'record' | 'origin' | 'g
   return hash.digest('hex');
 }
 
-/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met through one that the cluster does not include. */
+/**
+ * Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met
+ * through one that the cluster does not include.
+ */
 export function isFoundedTogether({ record }: Genesis): boolean {
   return record.version > 0 && record.members.length > 1;
 }

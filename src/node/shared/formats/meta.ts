@@ -6,11 +6,19 @@ import { KommanderError } from '../../../base/errors.ts';
 export const metaKeys = {
   /** The genesis record and this node's acceptance of it (`genesis-record.ts`). */
   genesis: 'genesis',
-  /** The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`). */
+  /**
+   * The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`).
+   */
   roster: 'roster',
-  /** The newest committed partition map that this node knows; absent at version 0 (`cluster/map-format.ts`). */
+  /**
+   * The newest committed partition map that this node knows; absent at version 0
+   * (`cluster/map-format.ts`).
+   */
   map: 'partition-map',
-  /** Present until a node that joins or forms a cluster has its genesis record (`cluster/acceptor.ts`). */
+  /**
+   * Present until a node that joins or forms a cluster has its genesis record
+   * (`cluster/acceptor.ts`).
+   */
   acceptor: 'pledge',
   /** Present while a backup is being restored into the store; no node may open it then. */
   restoring: 'restoring',
@@ -52,8 +60,8 @@ export function decodeNumber(bytes: Uint8Array | undefined): number {
 }
 
 /**
- * Decodes a value of the metadata. The store has its own checksums, so a malformed value is damage that they did not
- * detect.
+ * Decodes a value of the metadata. The store has its own checksums, so a malformed value is damage
+ * that they did not detect.
  *
  * @throws WAL_CORRUPT
  */

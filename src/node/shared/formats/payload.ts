@@ -1,5 +1,6 @@
-// The payload of a normal entry: type length (u8), type (UTF-8), timestamp (u53), data. Only the host reads it; the
-// core, the log and the wire treat it as bytes. The first entry of a new leader has no payload.
+// The payload of a normal entry: type length (u8), type (UTF-8), timestamp (u53), data. Only the
+// host reads it; the core, the log and the wire treat it as bytes. The first entry of a new leader
+// has no payload.
 
 import {
   ByteReader,

@@ -1,4 +1,5 @@
-// The results of a state machine in the form in which they are kept for retries and sent to nodes without a replica.
+// The results of a state machine in the form in which they are kept for retries and sent to nodes
+// without a replica.
 
 import { block, type Codec, optional } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -65,8 +66,8 @@ function unpackResult(machine: StateMachine | undefined, packed: PackedResult): 
 }
 
 /**
- * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and the caller must
- * learn that.
+ * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and
+ * the caller must learn that.
  */
 export function jsonOf(result: unknown): string | undefined {
   // JSON.stringify would turn bytes into an object with one field per byte.

@@ -1,4 +1,5 @@
-// The snapshot descriptor in the log and on the wire: its format, what is refused, and the names of snapshots.
+// The snapshot descriptor in the log and on the wire: its format, what is refused, and the names of
+// snapshots.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
-// The description of a snapshot, without its bytes. It is the `data` of a log's base and of an `installSnapshot`
-// message (docs/internals/stored-formats.md#snapshots).
+// The description of a snapshot, without its bytes. It is the `data` of a log's base and of an
+// `installSnapshot` message (docs/internals/stored-formats.md#snapshots).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { flag, optional, record, whole } from '../../../base/codec.ts';
@@ -27,9 +27,9 @@ export interface SnapshotDescriptor {
   /** Not below the timestamp of any entry in the state. */
   readonly clock: Timestamp;
   /**
-   * The last entry in the state. It is higher than the snapshot's index if the state machine's own store was ahead of
-   * the log. The entries in between are committed and still in the log, but are not applied again to a machine with
-   * this state.
+   * The last entry in the state. It is higher than the snapshot's index if the state machine's own
+   * store was ahead of the log. The entries in between are committed and still in the log, but are
+   * not applied again to a machine with this state.
    */
   readonly machineIndex: LogIndex;
   /** The sections of the bytes, in order and without gaps. Later versions may add some. */
@@ -94,8 +94,8 @@ export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
 
 /**
  * @throws MalformedBytesError the bytes are not a valid descriptor
- * @throws WAL_VERSION a newer version wrote it, or it has a part that this version does not know; without that part,
- * this replica's state would differ from the others'
+ * @throws WAL_VERSION a newer version wrote it, or it has a part that this version does not know;
+ *   without that part, this replica's state would differ from the others'
  */
 export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const reader = new ByteReader(bytes);
@@ -197,6 +197,8 @@ export interface RangeState {
   readonly version: number;
   /** The target of the replica's merge. Once this is set, it takes no more writes or reads. */
   readonly sealedFor: PartitionId | undefined;
-  /** The replica was removed, and this node has given up its state. Only a snapshot brings it back. */
+  /**
+   * The replica was removed, and this node has given up its state. Only a snapshot brings it back.
+   */
   readonly isEmptied: boolean;
 }

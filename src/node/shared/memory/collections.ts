@@ -1,5 +1,5 @@
-// Makes V8 collect garbage. Only a collection shows how much of the heap is in use, and a node that refuses writes allocates too
-// little to cause one.
+// Makes V8 collect garbage. Only a collection shows how much of the heap is in use, and a node that
+// refuses writes allocates too little to cause one.
 
 import process from 'node:process';
 import { setFlagsFromString } from 'node:v8';

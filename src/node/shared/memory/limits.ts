@@ -1,4 +1,5 @@
-// When memory counts as full. These are pure rules over a reading; docs/operate/disks-and-memory.md states the same shares.
+// When memory counts as full. These are pure rules over a reading; docs/operate/disks-and-memory.md
+// states the same shares.
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';

@@ -1,4 +1,5 @@
-// What a node has counted since its start. The meters are always on, and none is kept per partition.
+// What a node has counted since its start. The meters are always on, and none is kept per
+// partition.
 
 import type { WalStats } from '../../../ports/wal.ts';
 import type { Meters, MetersJson } from '../api/metrics.ts';

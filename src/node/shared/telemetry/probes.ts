@@ -1,5 +1,6 @@
-// Counts and times calls. Every call is counted. Under load only a sample is timed: two readings of the clock and a histogram
-// of OpenTelemetry cost too much for every write. The other calls share one probe, and allocate nothing.
+// Counts and times calls. Every call is counted. Under load only a sample is timed: two readings of
+// the clock and a histogram of OpenTelemetry cost too much for every write. The other calls share
+// one probe, and allocate nothing.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { CallCounts, DurationName, Meters } from '../api/metrics.ts';

@@ -17,7 +17,10 @@ export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {
 /** Limits the spans of writes outside any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
 
-/** Constants of the API, which all its copies share: the key of a context's span, `TraceFlags.SAMPLED`, `SpanStatusCode.ERROR`. */
+/**
+ * Constants of the API, which all its copies share: the key of a context's span,
+ * `TraceFlags.SAMPLED`, `SpanStatusCode.ERROR`.
+ */
 const spanKey = Symbol.for('OpenTelemetry Context Key SPAN');
 const sampledFlag = 1;
 const errorStatus = 2;

@@ -61,7 +61,10 @@ export function confirmStart(time: Timekeeping): void {
   time.start = undefined;
 }
 
-/** Moves the time. Timestamps go back with it only if none was given yet, or if they would stand still for more than a minute. */
+/**
+ * Moves the time. Timestamps go back with it only if none was given yet, or if they would stand
+ * still for more than a minute.
+ */
 export function moveTime({ time, observe }: Timed, toMs: number): void {
   const { steady, hybrid, start } = time;
   const byMs = Math.round(toMs - steady.wallMs());

@@ -1,4 +1,5 @@
-// The time of a node, from which the timestamps of entries come. No single wall clock decides it: see docs/internals/cluster.md#the-time-of-the-log.
+// The time of a node, from which the timestamps of entries come. No single wall clock decides it:
+// see docs/internals/cluster.md#the-time-of-the-log.
 
 import type { Clock, Timestamp } from '../../../ports/clock.ts';
 import { hybridClock, type NodeHybridClock } from '../../../time/hybrid-clock.ts';

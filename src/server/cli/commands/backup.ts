@@ -1,5 +1,6 @@
-// `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the data directories of the
-// first members of a new cluster from it. The work on files is done in src/offline/backup.
+// `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the
+// data directories of the first members of a new cluster from it. The work on files is done in
+// src/offline/backup.
 
 import { mkdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -86,7 +87,8 @@ async function runBackup({ out }: BackupFlags, command: Command): Promise<void> 
         `${partitions.length} partitions, ${bytes} bytes, everything acknowledged by ${time}\n`,
     );
   } finally {
-    // An answer that is not read to its end would keep this process and the node's copy alive until the node disconnects.
+    // An answer that is not read to its end would keep this process and the node's copy alive until
+    // the node disconnects.
     interrupt();
   }
 }

@@ -1,4 +1,5 @@
-// `kommander certs`: what the command takes and prints. The certificates are made in certificates.ts.
+// `kommander certs`: what the command takes and prints. The certificates are made in
+// certificates.ts.
 
 import type { Command } from 'commander';
 import type { DirectoryCertificate } from '../../certificates/certificates.ts';

@@ -1,4 +1,5 @@
-// `kommander verify` and `kommander rebuild`: their options, the confirmation of a rebuild, and their exit codes.
+// `kommander verify` and `kommander rebuild`: their options, the confirmation of a rebuild, and
+// their exit codes.
 
 import type { Command } from 'commander';
 import type { ComparisonOutcome } from '../../../index.ts';
@@ -114,7 +115,10 @@ function rebuild(call: Call, { partition, ...nodes }: Rebuild): Promise<RebuildJ
   );
 }
 
-/** A quick request comes first, so that a frozen node is noticed in seconds and not at the end of the wait. */
+/**
+ * A quick request comes first, so that a frozen node is noticed in seconds and not at the end of
+ * the wait.
+ */
 async function callSlowRoute<Json>(
   target: Target,
   path: string,
@@ -134,7 +138,10 @@ function rebuildIn(partition: string, flags: RebuildFlags): Rebuild {
   return { partition: partitionIn(partition), node, from };
 }
 
-/** Shows first who agrees with whom, which reveals swapped nodes. @returns undefined if nobody is there to answer */
+/**
+ * Shows first who agrees with whom, which reveals swapped nodes.
+ * @returns undefined if nobody is there to answer
+ */
 async function ask(call: Call, wanted: Rebuild): Promise<string | undefined> {
   if (!canAsk(call.command)) return undefined;
   return await answerTo(rebuildPrompt(await verify(call, wanted.partition), wanted));

@@ -1,5 +1,6 @@
-// Client commands for keys: put, get, delete and list. They can name every key that a node can store. Arguments reach the node
-// unchanged or are refused: bytes that Node.js cannot decode must not become another key.
+// Client commands for keys: put, get, delete and list. They can name every key that a node can
+// store. Arguments reach the node unchanged or are refused: bytes that Node.js cannot decode must
+// not become another key.
 
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
@@ -181,7 +182,8 @@ export function keyOf(given: string, { encoded }: Pick<KeyFlags, 'encoded'>): st
 }
 
 /**
- * Node.js replaces bytes on the command line that are not UTF-8 with U+FFFD, which would change the key or the value.
+ * Node.js replaces bytes on the command line that are not UTF-8 with U+FFFD, which would change the
+ * key or the value.
  *
  * @throws INVALID_OPTION
  */

@@ -1,5 +1,6 @@
-// Plans a change of the members, shows it and carries it out, through the HTTP API. The node decides which steps are safe.
-// A change that takes long is continued by further requests, so that no connection has to last.
+// Plans a change of the members, shows it and carries it out, through the HTTP API. The node
+// decides which steps are safe. A change that takes long is continued by further requests, so that
+// no connection has to last.
 
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
@@ -14,7 +15,10 @@ import { isJson, note, print, show } from '../../terminal/output.ts';
 import { type Progress, withPolling } from '../../terminal/progress.ts';
 import { stepsTable } from '../text/members.ts';
 
-/** Milliseconds that a node works on a change for one request, less than the time-out of requests. The next request continues the change. */
+/**
+ * Milliseconds that a node works on a change for one request, less than the time-out of requests.
+ * The next request continues the change.
+ */
 const requestMs = 15_000;
 /** The first request is shorter, so that the user soon hears what a change waits for. */
 const firstRequestMs = 3_000;
@@ -43,7 +47,10 @@ interface MembersRequest {
   readonly partitions: readonly number[] | undefined;
 }
 
-/** Gives nodes their roles. With `removesOthers`, the present members that are not named are removed. Nodes that join later stay. */
+/**
+ * Gives nodes their roles. With `removesOthers`, the present members that are not named are
+ * removed. Nodes that join later stay.
+ */
 export async function setRoles(
   change: Change,
   named: Roles,
@@ -80,7 +87,10 @@ export async function removeNode(change: Change, node: string): Promise<void> {
   else await fulfil(change, roster, { requests: [{ members, partitions }] });
 }
 
-/** In each partition, `next` gets the higher of the two nodes' roles. No step changes which role is the higher, so the command can be repeated. */
+/**
+ * In each partition, `next` gets the higher of the two nodes' roles. No step changes which role is
+ * the higher, so the command can be repeated.
+ */
 export async function replaceNode(
   change: Change,
   { old, next }: { readonly old: string; readonly next: string },
@@ -112,7 +122,8 @@ export async function replaceNode(
 type Roster = MembersJson['members'];
 
 /**
- * The members, after the named nodes that stay have finished joining: until then their roles change by themselves.
+ * The members, after the named nodes that stay have finished joining: until then their roles change
+ * by themselves.
  *
  * @throws UNKNOWN_NODE a node that stays is not a member
  */
@@ -123,7 +134,8 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
   let roster = await readRoster(change);
   const unknown = Object.keys(named).filter((id) => roster.every(({ node }) => node !== id));
   if (unknown.length > 0) {
-    // The asked node may have an old roster. To plan a removal, it fetches the newest roster from the leader.
+    // The asked node may have an old roster. To plan a removal, it fetches the newest roster from
+    // the leader.
     await planOf(change, removalOf(unknown));
     roster = await readRoster(change);
   }
@@ -143,7 +155,10 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
   return roster;
 }
 
-/** A node that joins without a role is a member a moment before it is connected. Until it is connected, making it a voter could be refused. */
+/**
+ * A node that joins without a role is a member a moment before it is connected. Until it is
+ * connected, making it a voter could be refused.
+ */
 async function awaitSpares(change: Change, nodes: readonly string[]): Promise<void> {
   const isAwaited = ({ node, reachable, voterOf, learnerOf }: Roster[number]): boolean =>
     nodes.includes(node) && !reachable && voterOf.length + learnerOf.length === 0;
@@ -256,7 +271,8 @@ async function carryOut(change: Change, wanted: MembersRequest): Promise<void> {
         return;
       const isLate = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
       if (!isLate && !isKommanderError(error, 'NO_LEADER')) throw interrupted(error);
-      // NO_LEADER says that nothing was changed, but an earlier request may have changed something. So an earlier error is kept.
+      // NO_LEADER says that nothing was changed, but an earlier request may have changed something.
+      // So an earlier error is kept.
       if (isLate || late === undefined) late = error;
       const reason = isLate ? error.details.reason : 'no leader answers';
       const isNews = reason !== told && wanted.partitions?.length !== 0;

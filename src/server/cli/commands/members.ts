@@ -1,4 +1,5 @@
-// `kommander members` and its subcommands: their arguments and options. `members-change.ts` makes the changes.
+// `kommander members` and its subcommands: their arguments and options. `members-change.ts` makes
+// the changes.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -174,7 +175,10 @@ async function runChange(command: Command, make: (change: Change) => Promise<voi
   );
 }
 
-/** The removal of a node that is not a member succeeds, so a list or an address must not be taken for a node id. */
+/**
+ * The removal of a node that is not a member succeeds, so a list or an address must not be taken
+ * for a node id.
+ */
 function oneNode(argument: string, text: string): string {
   if (isNodeId(text)) return text;
   throw badOption(argument, text, 'expected the id of one node');

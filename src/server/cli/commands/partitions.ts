@@ -1,4 +1,5 @@
-// `kommander partitions` and its subcommands. Each change is one request: the cluster finishes what has begun.
+// `kommander partitions` and its subcommands. Each change is one request: the cluster finishes what
+// has begun.
 
 import { type Command, Option } from 'commander';
 import type { PlacementOptions } from '../../../index.ts';

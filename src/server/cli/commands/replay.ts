@@ -1,4 +1,5 @@
-// `kommander replay`: the arguments and the help of the command. The work is done in replay-report.ts.
+// `kommander replay`: the arguments and the help of the command. The work is done in
+// replay-report.ts.
 
 import type { Command } from 'commander';
 import { isJson } from '../../terminal/output.ts';

@@ -1,4 +1,5 @@
-// `kommander serve` and `kommander demo`: their help, and the step from their options to their work.
+// `kommander serve` and `kommander demo`: their help, and the step from their options to their
+// work.
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -66,7 +67,10 @@ export function addServeCommand(program: Command): void {
   });
 }
 
-/** A failure that a restart cannot fix has an exit code of its own, so that a service manager can be told not to try again. */
+/**
+ * A failure that a restart cannot fix has an exit code of its own, so that a service manager can be
+ * told not to try again.
+ */
 function reportFailedStart(command: Command, options: ServeOptions, error: unknown): number {
   if (isKommanderError(error, 'MEMORY_FULL')) {
     const { code, details, message } = error;

@@ -73,7 +73,9 @@ export async function runRepair(command: Command, path: string): Promise<void> {
     note(command, `${path}: ${line}`);
 }
 
-/** The addresses of a cluster include the stopped node, so those that do not answer are left out. */
+/**
+ * The addresses of a cluster include the stopped node, so those that do not answer are left out.
+ */
 async function peersOf(command: Command): Promise<RepairPeers> {
   const { from, url, http, profile } =
     command.optsWithGlobals<Record<string, string | undefined>>();

@@ -1,4 +1,5 @@
-// `kommander wal`: arguments and help of the commands for the log store of a stopped node. wal-actions.ts does the work.
+// `kommander wal`: arguments and help of the commands for the log store of a stopped node.
+// wal-actions.ts does the work.
 
 import { type Command, Option } from 'commander';
 import { usageError } from '../../input/usage-error.ts';

@@ -1,4 +1,5 @@
-// `kommander watch`: prints the changes of keys as lines of JSON. The client library reconnects and continues for it.
+// `kommander watch`: prints the changes of keys as lines of JSON. The client library reconnects and
+// continues for it.
 
 import { once } from 'node:events';
 import { Readable } from 'node:stream';

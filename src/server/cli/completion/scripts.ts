@@ -1,5 +1,6 @@
-// The completion scripts. Each has the table of `table.ts` as a function, and looks the typed words up in that table. Only
-// the names of profiles need a start of `kommander`; no cluster is ever asked.
+// The completion scripts. Each has the table of `table.ts` as a function, and looks the typed words
+// up in that table. Only the names of profiles need a start of `kommander`; no cluster is ever
+// asked.
 
 import type { Command } from 'commander';
 import { type Offer, offersOf } from './table.ts';
@@ -50,7 +51,10 @@ fi
 `;
 }
 
-/** The shell functions that bash and zsh share. They set the variables `kind` and `items` of their caller. Bash makes a word of the `=` in `--output=json`. */
+/**
+ * The shell functions that bash and zsh share. They set the variables `kind` and `items` of their
+ * caller. Bash makes a word of the `=` in `--output=json`.
+ */
 function sharedFunctions(
   program: Command,
   itemOf: (word: Offer['words'][number]) => string,

@@ -1,4 +1,5 @@
-// Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so both are escaped.
+// Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so both are
+// escaped.
 
 import { harmless } from '../../../base/shown-json.ts';
 import type { ComparisonOutcome } from '../../../index.ts';
@@ -46,7 +47,9 @@ function comparisonLines(partitions: readonly ComparisonJson[]): string[] {
   ];
 }
 
-/** A node that is down is missing in all its partitions, so one line covers all of those partitions. */
+/**
+ * A node that is down is missing in all its partitions, so one line covers all of those partitions.
+ */
 function skippedLines(partitions: readonly ComparisonJson[]): string[] {
   const all = partitions.flatMap(({ partition, skipped }) =>
     skipped.map((each) => ({ partition, ...each })),
@@ -75,7 +78,10 @@ function differenceLines({ partition, groups, agreedIndex, path }: ComparisonJso
   ];
 }
 
-/** A line break within a line is escaped too: a key must not be able to imitate a line of the verdict. */
+/**
+ * A line break within a line is escaped too: a key must not be able to imitate a line of the
+ * verdict.
+ */
 function textOf(lines: readonly string[]): string {
   return lines.map((line) => `${harmless(line).replaceAll('\n', '\\n')}\n`).join('');
 }

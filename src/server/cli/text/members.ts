@@ -1,10 +1,14 @@
-// The members of a cluster on a terminal: who has which role in which partition, and the steps to other roles.
+// The members of a cluster on a terminal: who has which role in which partition, and the steps to
+// other roles.
 
 import type { MembershipChange } from '../../../index.ts';
 import type { MembersJson, StepsJson } from '../../http/json/members.ts';
 import { alignedLines } from '../../terminal/table.ts';
 
-/** Phases and version appear once the roster has changed. Until then, scripts get the same table as from earlier releases. */
+/**
+ * Phases and version appear once the roster has changed. Until then, scripts get the same table as
+ * from earlier releases.
+ */
 export function membersTable({
   node,
   members,

@@ -1,4 +1,5 @@
-// Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is not known now.
+// Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is
+// not known now.
 
 import type {
   BalanceJson,
@@ -12,7 +13,10 @@ import { hashEnd } from '../../store/command.ts';
 import { alignedLines } from '../../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
 
-/** In the order of the hashes, so that neighbours stand together. `remarks` are lines below the table. */
+/**
+ * In the order of the hashes, so that neighbours stand together. `remarks` are lines below the
+ * table.
+ */
 export function partitionsTable(
   { version, keyRouting, partitions, changes, node, state }: PartitionsJson,
   remarks: readonly string[] = [],

@@ -1,4 +1,5 @@
-// The output of `kommander wal inspect` and `kommander wal verify` for a closed store. Neither writes to it.
+// The output of `kommander wal inspect` and `kommander wal verify` for a closed store. Neither
+// writes to it.
 
 import { KommanderError } from '../../../base/errors.ts';
 import {
@@ -69,7 +70,8 @@ export function reportJson(store: ClosedStore, { survey, node, states }: WalRepo
 }
 
 /**
- * Prints entries `range.from …` of one partition, at most `range.count`, and the damaged places between them.
+ * Prints entries `range.from …` of one partition, at most `range.count`, and the damaged places
+ * between them.
  *
  * @throws UNKNOWN_PARTITION nothing of it is stored
  */

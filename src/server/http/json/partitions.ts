@@ -1,4 +1,5 @@
-// The answers of the routes for partitions and their balance, as the commands and the demo read them.
+// The answers of the routes for partitions and their balance, as the commands and the demo read
+// them.
 
 import type {
   BalanceReport,

@@ -1,5 +1,5 @@
-// Checks the body of a batch. An operation that is not valid fails alone. As with query parameters, an unknown field is refused:
-// it may be a misspelt condition.
+// Checks the body of a batch. An operation that is not valid fails alone. As with query parameters,
+// an unknown field is refused: it may be a misspelt condition.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { expectedText, isValid, type Rule, timerMsMax } from '../../../base/option-table.ts';

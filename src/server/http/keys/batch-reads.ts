@@ -1,4 +1,6 @@
-// The reads of a batch. The linearizable reads of a partition that this node leads share one `node.read`, and take their values straight from the state machine: a query for each key would cost twice as much.
+// The reads of a batch. The linearizable reads of a partition that this node leads share one
+// `node.read`, and take their values straight from the state machine: a query for each key would
+// cost twice as much.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -14,7 +16,10 @@ interface SharedRead {
   readonly states: Promise<readonly KeyState[] | undefined>;
 }
 
-/** Invariant: all keys are added in one synchronous run, so under one partition map, and before any read is served. */
+/**
+ * Invariant: all keys are added in one synchronous run, so under one partition map, and before any
+ * read is served.
+ */
 export type SharedReads = Map<PartitionId, SharedRead>;
 
 export function lookUp(

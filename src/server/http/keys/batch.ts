@@ -1,5 +1,6 @@
-// `POST /v1/kv`: many operations on keys for the price of one request. A batch is not a transaction: each operation runs, counts against the limits
-// and fails as a request of its own would. Outcomes are sent as they come, so a slow partition holds back no other.
+// `POST /v1/kv`: many operations on keys for the price of one request. A batch is not a
+// transaction: each operation runs, counts against the limits and fails as a request of its own
+// would. Outcomes are sent as they come, so a slow partition holds back no other.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
@@ -63,7 +64,10 @@ export async function runBatch(service: KeyValueService, context: RouteContext):
   return { status: 200, headers, stream: linesFrom(batch, first) };
 }
 
-/** Never rejects. The operation gets no signal, because a listener would cost more than a read. The node's time-out ends the operation. */
+/**
+ * Never rejects. The operation gets no signal, because a listener would cost more than a read. The
+ * node's time-out ends the operation.
+ */
 async function run(batch: Batch, given: unknown, at: number): Promise<void> {
   const { service, parts, outcomes } = batch;
   try {

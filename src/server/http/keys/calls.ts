@@ -1,4 +1,5 @@
-// What the HTTP API asks its node for one key, and what the result means: the same for a request and for an operation of a batch.
+// What the HTTP API asks its node for one key, and what the result means: the same for a request
+// and for an operation of a batch.
 
 import { assert } from '../../../base/assert.ts';
 import { decode, encodeShared } from '../../../base/codec.ts';
@@ -15,7 +16,10 @@ import type { KeyValueResult } from '../../store/machine.ts';
 import { requestCodec, valueCodec } from '../../store/requests.ts';
 import type { StoredValue } from '../../store/stored-value.ts';
 
-/** For each held key, a promise that resolves when the key's last holder is done. The promises never reject. */
+/**
+ * For each held key, a promise that resolves when the key's last holder is done. The promises never
+ * reject.
+ */
 const heldKeysByNode = new WeakMap<KommanderNode, Map<string, Promise<unknown>>>();
 
 export function writeKey(
@@ -29,8 +33,8 @@ export function writeKey(
 }
 
 /**
- * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a write of several steps.
- * Correctness does not depend on the hold: other nodes write meanwhile.
+ * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a
+ * write of several steps. Correctness does not depend on the hold: other nodes write meanwhile.
  */
 export async function withKeyHeld<Result>(
   node: KommanderNode,
@@ -76,7 +80,9 @@ export async function queryKey(
 }
 
 /**
- * Whether a local read has found nothing only because the node has no cluster yet, perhaps after the loss of its disk. A linearizable read then fails with an error that says whom the node waits for.
+ * Whether a local read has found nothing only because the node has no cluster yet, perhaps after
+ * the loss of its disk. A linearizable read then fails with an error that says whom the node waits
+ * for.
  */
 export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions): boolean {
   return consistency === 'local' && node.status({ limit: 0 }).state === 'forming';

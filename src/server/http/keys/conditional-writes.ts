@@ -1,6 +1,7 @@
-// Writes with `If-Match` or `If-None-Match`. The log decides every condition, but its commands compare only one version. So
-// a condition that several versions satisfy is first tested against the key's version, and the write then demands that version.
-// If another write came between, the refusal names the new version, and the condition is tested against that version in turn.
+// Writes with `If-Match` or `If-None-Match`. The log decides every condition, but its commands
+// compare only one version. So a condition that several versions satisfy is first tested against
+// the key's version, and the write then demands that version. If another write came between, the
+// refusal names the new version, and the condition is tested against that version in turn.
 
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -30,7 +31,8 @@ export function etagOf(version: number): string {
 }
 
 /**
- * @returns the last commit: the write, or a command that found a version for which a condition is false
+ * @returns the last commit: the write, or a command that found a version for which a condition is
+ *   false
  * @throws QUEUE_FULL other writes of the key kept coming between; and as `replicate`
  */
 export async function writeConditionally(
@@ -49,7 +51,8 @@ export async function writeConditionally(
     for (let step = 1; ; step++) {
       const ifIndex = versionToDemand(write, commit);
       if (ifIndex === undefined) return commit;
-      // Every repetition of the request ends at the same step, so a new idempotency key is needed. After the deadline, another repetition may have got further.
+      // Every repetition of the request ends at the same step, so a new idempotency key is needed.
+      // After the deadline, another repetition may have got further.
       if (step > conditionalWritesMax)
         throw overtaken('try again, with a new Idempotency-Key if it has one');
       if (systemClock.monotonicMs() > deadlineMs) throw overtaken('send the same request again');
@@ -78,9 +81,9 @@ function isSatisfied({ command, preconditions }: ConditionalWrite, version: numb
 }
 
 /**
- * A command that always fails, and so tells the version. Unlike a read it leaves a receipt, from which a repetition of the
- * request takes the same steps. Its condition is a checksum of the request, so that another request with this idempotency key
- * is refused.
+ * A command that always fails, and so tells the version. Unlike a read it leaves a receipt, from
+ * which a repetition of the request takes the same steps. Its condition is a checksum of the
+ * request, so that another request with this idempotency key is refused.
  */
 function testOf({ command, preconditions }: ConditionalWrite): KeyValueCommand {
   const checksum = crc32(encodeCommand(command), crc32(JSON.stringify(preconditions)));

@@ -1,20 +1,29 @@
-// Reads what makes a write safe to repeat: the header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and our
-// additions to it, a sequence and an age. The node does the rest.
+// Reads what makes a write safe to repeat: the header `Idempotency-Key`
+// (draft-ietf-httpapi-idempotency-key-header), and our additions to it, a sequence and an age. The
+// node does the rest.
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import type { Operation } from '../../../client/protocol/batch.ts';
 import type { WriteOptions } from '../../../index.ts';
 import { parseInteger, type RouteContext } from '../../../net/index.ts';
 
-/** Milliseconds for which the node tries a write, the same as without an idempotency key. After that, another node may do better. */
+/**
+ * Milliseconds for which the node tries a write, the same as without an idempotency key. After
+ * that, another node may do better.
+ */
 export const writeTimeoutMs = 5_000;
-/** The shortest session: half of it is for the client, and half for the network and the node's own attempts. */
+/**
+ * The shortest session: half of it is for the client, and half for the network and the node's own
+ * attempts.
+ */
 export const sessionMsMin: number = 4 * writeTimeoutMs;
 
 const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
 /** A string of RFC 8941 §3.3.3. */
 const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
-/** A bare key has no space. Two headers arrive joined by a space, and must not be taken for one key. */
+/**
+ * A bare key has no space. Two headers arrive joined by a space, and must not be taken for one key.
+ */
 const bareKey = /^[!#-~]{1,255}$/;
 
 /**

@@ -1,11 +1,15 @@
-// Headers from which a client learns where to send its next requests: who has answered, who leads the key's partition, and
-// which keys that partition owns. They are hints: a request that follows an outdated hint is forwarded.
+// Headers from which a client learns where to send its next requests: who has answered, who leads
+// the key's partition, and which keys that partition owns. They are hints: a request that follows
+// an outdated hint is forwarded.
 
 import type { LeaderHint } from '../../../client/protocol/batch.ts';
 import type { KommanderNode, PartitionId } from '../../../index.ts';
 import type { AnswerHeaders } from '../../../net/index.ts';
 
-/** Values of `kommander-range`, until the map changes: a copy of the map for each request would cost more than the request. */
+/**
+ * Values of `kommander-range`, until the map changes: a copy of the map for each request would cost
+ * more than the request.
+ */
 const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string> | undefined>();
 
 export function leaderHeaders(node: KommanderNode, key: string): AnswerHeaders {
@@ -31,7 +35,10 @@ export function leaderHints(
   return hints;
 }
 
-/** The range of each partition as text. The result is the same object for as long as the node has the same map. */
+/**
+ * The range of each partition as text. The result is the same object for as long as the node has
+ * the same map.
+ */
 export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, string> {
   const known = rangesByNode.get(node);
   if (known !== undefined) return known;

@@ -1,5 +1,5 @@
-// Parameters of requests for a key: the key itself, in the path or in the query, and conditions. What is not valid becomes an
-// error that names it.
+// Parameters of requests for a key: the key itself, in the path or in the query, and conditions.
+// What is not valid becomes an error that names it.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { consistencies } from '../../../client/protocol/batch.ts';
@@ -8,8 +8,9 @@ import { parseChoice, parseInteger, parseQuery, percentDecoded } from '../../../
 import { isValidKey, keyValueLimits } from '../../store/command.ts';
 
 /**
- * The key of a request and its other parameters. The key is in the path; where that has none, in the parameter `key`:
- * clients and proxies take `.` and `..` out of paths, and leave parameters as they are.
+ * The key of a request and its other parameters. The key is in the path; where that has none, in
+ * the parameter `key`: clients and proxies take `.` and `..` out of paths, and leave parameters as
+ * they are.
  *
  * @param captured what the path has behind `/v1/kv/`
  * @throws INVALID_ARGUMENT

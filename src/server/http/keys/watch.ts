@@ -26,7 +26,8 @@ export async function watchKeys(service: KeyValueService, context: RouteContext)
   if (wantsList && query.from !== undefined)
     throw invalidArgument('list', 'a list shows the present: give either "list" or "from"');
   if (method === 'HEAD') return { status: 200, headers, body: '' };
-  // `EventSource` repeats its first URL when it reconnects, so `last-event-id` takes precedence over the query.
+  // `EventSource` repeats its first URL when it reconnects, so `last-event-id` takes precedence
+  // over the query.
   const resumed =
     method === 'POST'
       ? Buffer.from(await context.readBody(revisionBytesMax)).toString()
@@ -42,12 +43,16 @@ export async function watchKeys(service: KeyValueService, context: RouteContext)
   return { status: 200, headers, stream };
 }
 
-/** An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as an event. */
+/**
+ * An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as
+ * an event.
+ */
 export function answerEventSource(error: KommanderError, request: HttpRequest): Answer | undefined {
   const { accept = '', 'last-event-id': lastId } = request.headers;
   const isTransient = error.retryable || httpStatusOf[error.code] >= 503;
   if (!isTransient || !/\btext\/event-stream\b/i.test(accept)) return undefined;
-  // By the HTML standard, a first event without an id would make the `EventSource` forget where to continue.
+  // By the HTML standard, a first event without an id would make the `EventSource` forget where to
+  // continue.
   const event = failureEvent(error, lastId?.toString());
   return { status: 200, headers, body: `retry: ${1_000 * retryAfterSeconds}\n${event}` };
 }

@@ -1,10 +1,13 @@
-// Sends the backup of a node over HTTP. An error before the first byte is answered like any other. A later error is sent within
-// the stream, so that the client can print it.
+// Sends the backup of a node over HTTP. An error before the first byte is answered like any other.
+// A later error is sent within the stream, so that the client can print it.
 
 import { clientError } from '../../../base/http-errors.ts';
 import { backupFailure, type KommanderNode } from '../../../index.ts';
 
-/** Begins a backup, which ends when its stream is abandoned. @throws any error before its first piece */
+/**
+ * Begins a backup, which ends when its stream is abandoned.
+ * @throws any error before its first piece
+ */
 export async function beginBackup(
   node: KommanderNode,
   signal: AbortSignal,

@@ -1,5 +1,5 @@
-// The routes that compare and rebuild replicas. A comparison changes nothing, but it makes every replica work, so it is a POST
-// too: closed to read-only tokens, and never repeated by a proxy.
+// The routes that compare and rebuild replicas. A comparison changes nothing, but it makes every
+// replica work, so it is a POST too: closed to read-only tokens, and never repeated by a proxy.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import type { Comparison } from '../../../index.ts';

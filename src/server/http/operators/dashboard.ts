@@ -1,5 +1,6 @@
-// Serves the files of src/dashboard, and tells the page what its token permits. The files hold nothing of the cluster and need no
-// credentials. They are read at the first request, and then found by name: no path of a request reaches the disk.
+// Serves the files of src/dashboard, and tells the page what its token permits. The files hold
+// nothing of the cluster and need no credentials. They are read at the first request, and then
+// found by name: no path of a request reaches the disk.
 
 import { readdir, readFile } from 'node:fs/promises';
 import nodeModule from 'node:module';

@@ -1,4 +1,5 @@
-// GET /v1/explain and GET /v1/cluster. They answer with 200 whatever they find, also before the server has a node.
+// GET /v1/explain and GET /v1/cluster. They answer with 200 whatever they find, also before the
+// server has a node.
 
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';

@@ -112,7 +112,9 @@ export function stepsJson(steps: readonly MemberStep[]): StepsJson['steps'] {
   }));
 }
 
-/** A failure before the first piece is answered as an error; a later one is sent within the stream. */
+/**
+ * A failure before the first piece is answered as an error; a later one is sent within the stream.
+ */
 export async function takeBackup(service: KeyValueService, context: RouteContext): Promise<Answer> {
   parseQuery(context.query, []);
   return { status: 200, stream: await beginBackup(service.node, context.signal) };

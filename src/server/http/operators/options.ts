@@ -1,4 +1,5 @@
-// Reads the options of an operator's request from its JSON body. Only their shape is checked here; the node checks their values.
+// Reads the options of an operator's request from its JSON body. Only their shape is checked here;
+// the node checks their values.
 
 import * as v from 'valibot';
 import { invalidArgument } from '../../../base/errors.ts';
@@ -12,7 +13,10 @@ export const someNumber: Field<number> = v.exactOptional(v.number('a number'));
 export const someFlag: Field<boolean> = v.exactOptional(v.boolean('true or false'));
 export const someText: Field<string> = v.exactOptional(v.string('a text'));
 
-/** The fields of the body, which may be empty, and the signal of the request. @throws INVALID_ARGUMENT */
+/**
+ * The fields of the body, which may be empty, and the signal of the request.
+ * @throws INVALID_ARGUMENT
+ */
 export async function optionsOf<Fields extends v.ObjectEntries>(
   context: RouteContext,
   fields: Fields,

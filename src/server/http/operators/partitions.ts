@@ -1,4 +1,5 @@
-// The routes that show and change the partition map, and the balancer. They check the shape of a body; the node checks its values.
+// The routes that show and change the partition map, and the balancer. They check the shape of a
+// body; the node checks its values.
 
 import * as v from 'valibot';
 import { invalidArgument } from '../../../base/errors.ts';

@@ -1,4 +1,5 @@
-// The routes that tell how a node is: its status, and the probes of supervisors and load balancers. They ask no other node.
+// The routes that tell how a node is: its status, and the probes of supervisors and load balancers.
+// They ask no other node.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { NodeStatus, PartitionStatus, StatusOptions } from '../../../index.ts';
@@ -75,7 +76,10 @@ export function getHealth(service: KeyValueService): Answer {
   return jsonAnswer(state === 'failed' ? 503 : 200, health);
 }
 
-/** Ready: restored, a member with its replicas, and each of them knows its leader and has caught up since the start; and the node keeps up. */
+/**
+ * Ready: restored, a member with its replicas, and each of them knows its leader and has caught up
+ * since the start; and the node keeps up.
+ */
 export async function getReadiness(service: KeyValueService): Promise<Answer> {
   const { hasReplicas, reasons } = await replicaProblems(service);
   const status = service.node.status({ limit: 0 });
@@ -126,7 +130,8 @@ function absenceOf(
   if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
   if (own.phase === 'joining') return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
-  // Until the map has changed, this node is a spare, and its peers may run a release that cannot serve keys for it.
+  // Until the map has changed, this node is a spare, and its peers may run a release that cannot
+  // serve keys for it.
   if (mapVersion === 0) return 'the node has no replicas';
   const reachedCount = roster.filter(({ reachable }) => reachable).length;
   return 2 * reachedCount > roster.length

@@ -1,4 +1,5 @@
-// `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes and partitions.
+// `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes
+// and partitions.
 
 import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import type { UpgradeJson } from '../json/upgrade.ts';

@@ -1,6 +1,8 @@
-// Memory for the keys of all partitions, outside V8's heap. Blocks of one capacity lie side by side without gaps: the last one
-// moves into the place of one that is freed. They lie in resizable buffers, which give memory back to the operating system as
-// they shrink. Ordinary buffers would wait for a collection, and then stay with `malloc` (docs/internals/state-machines.md#the-servers-keys).
+// Memory for the keys of all partitions, outside V8's heap. Blocks of one capacity lie side by side
+// without gaps: the last one moves into the place of one that is freed. They lie in resizable
+// buffers, which give memory back to the operating system as they shrink. Ordinary buffers would
+// wait for a collection, and then stay with `malloc`
+// (docs/internals/state-machines.md#the-servers-keys).
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { must } from '../../../base/assert.ts';
@@ -12,14 +14,20 @@ const stepBytes = 65_536;
 /** Bytes that `freeSoon` frees in one turn of the event loop. */
 const freedBytesPerTurn = 2_097_152;
 
-/** Both views follow the length of the buffer. A `DataView` of a resizable buffer would be three times as slow. */
+/**
+ * Both views follow the length of the buffer. A `DataView` of a resizable buffer would be three
+ * times as slow.
+ */
 interface Segment {
   readonly buffer: ArrayBuffer;
   readonly bytes: Uint8Array;
   readonly words: Int32Array;
 }
 
-/** `capacity` bytes from `start` on. Resizing or freeing any block may move any other: keep no view or offset across that. */
+/**
+ * `capacity` bytes from `start` on. Resizing or freeing any block may move any other: keep no view
+ * or offset across that.
+ */
 export interface Block {
   segment: Segment;
   start: number;
@@ -75,7 +83,10 @@ export function freeBlock(block: Block): void {
   block.capacity = 0;
 }
 
-/** Frees any number of blocks over the next turns of the event loop. The caller must not use the array afterwards. */
+/**
+ * Frees any number of blocks over the next turns of the event loop. The caller must not use the
+ * array afterwards.
+ */
 export function freeSoon(blocks: Block[]): void {
   unwanted.push(blocks);
   freeing ??= freeUnwanted();
@@ -102,7 +113,10 @@ async function freeUnwanted(): Promise<void> {
   freeing = undefined;
 }
 
-/** There are four capacities between two powers of two, all multiples of 32. More capacities would waste less, but a page that grows would move more often. */
+/**
+ * There are four capacities between two powers of two, all multiples of 32. More capacities would
+ * waste less, but a page that grows would move more often.
+ */
 function capacityFor(byteLength: number): number {
   const step = Math.max(32, 1 << Math.max(0, 29 - Math.clz32(byteLength)));
   return Math.ceil(byteLength / step) * step;

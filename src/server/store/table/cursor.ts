@@ -1,4 +1,5 @@
-// Walks over the records of a table in the order of their keys. A cursor is valid until its table changes, so a caller that takes longer remembers a key and makes a new cursor.
+// Walks over the records of a table in the order of their keys. A cursor is valid until its table
+// changes, so a caller that takes longer remembers a key and makes a new cursor.
 
 import { countBelow, emptyPage, type Page, recordsOf, startOf } from './page.ts';
 import { nextPath, type PageIndex, type Path, pageAt, pathOf } from './page-index.ts';
@@ -39,7 +40,10 @@ export class Cursor {
     this.position = 0;
   }
 
-  /** Passes `count` records of this page. @returns their bytes, which are valid until any table changes */
+  /**
+   * Passes `count` records of this page.
+   * @returns their bytes, which are valid until any table changes
+   */
   take(count: number): Uint8Array {
     const records = recordsOf(this.page, this.position, this.position + count);
     this.skip(count);

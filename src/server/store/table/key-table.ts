@@ -1,5 +1,6 @@
-// The keys and values of a key-value machine, in sorted pages outside V8's heap: found by key, listed in order, and counted. It
-// decides when pages are split, joined and freed. docs/internals/state-machines.md#the-servers-keys has the design.
+// The keys and values of a key-value machine, in sorted pages outside V8's heap: found by key,
+// listed in order, and counted. It decides when pages are split, joined and freed.
+// docs/internals/state-machines.md#the-servers-keys has the design.
 
 import { assert } from '../../../base/assert.ts';
 import type { StoredValue } from '../stored-value.ts';
@@ -46,7 +47,10 @@ import {
 } from './record.ts';
 import { countRecord, type Totals } from './totals.ts';
 
-/** In a table of differences from another one, this says that a key does not exist. No write has the version 0. */
+/**
+ * In a table of differences from another one, this says that a key does not exist. No write has the
+ * version 0.
+ */
 export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0 };
 
 /** A snapshot or a move, which passes over a table in many turns of the event loop. */
@@ -57,7 +61,10 @@ export interface Reader {
   noteChange?(key: string): void;
 }
 
-/** Nobody tells a state machine that its node has closed, so the garbage collector frees the pages of its table. */
+/**
+ * Nobody tells a state machine that its node has closed, so the garbage collector frees the pages
+ * of its table.
+ */
 const unreachableTables = new FinalizationRegistry(dropAllPages);
 
 /** Keys must be well-formed Unicode. */
@@ -84,7 +91,10 @@ export class KeyTable {
     return new Cursor(this.#index, from);
   }
 
-  /** Visits the keys from `from` on, ascending, until `visit` returns false. It must not change the table. */
+  /**
+   * Visits the keys from `from` on, ascending, until `visit` returns false. It must not change the
+   * table.
+   */
   scan(from: string, visit: (key: string, place: Place) => boolean): void {
     const cursor = this.cursor(from);
     for (let { key } = cursor; key !== undefined && visit(key, cursor); { key } = cursor)
@@ -142,7 +152,10 @@ export class KeyTable {
     this.trim();
   }
 
-  /** The owner no longer needs the table. From now on it does not change, and keeps only what its readers need. */
+  /**
+   * The owner no longer needs the table. From now on it does not change, and keeps only what its
+   * readers need.
+   */
   abandon(): void {
     this.#isAbandoned = true;
     this.trim();
@@ -156,7 +169,10 @@ export class KeyTable {
     else this.dropBefore(from);
   }
 
-  /** Frees the pages before that of `key`, for an owner that asks neither for their keys nor for the totals again. */
+  /**
+   * Frees the pages before that of `key`, for an owner that asks neither for their keys nor for the
+   * totals again.
+   */
   dropBefore(key: string): void {
     dropPagesBefore(this.#index, key);
   }

@@ -1,6 +1,7 @@
-// A sorted list of items, each of which has the keys from its low up to the next item's low. The first item also has all keys
-// before its low, which therefore means nothing. Comparing strings misses the processor's cache at every step of a search, so
-// the search compares numbers that lie side by side, and strings only where those are equal.
+// A sorted list of items, each of which has the keys from its low up to the next item's low. The
+// first item also has all keys before its low, which therefore means nothing. Comparing strings
+// misses the processor's cache at every step of a search, so the search compares numbers that lie
+// side by side, and strings only where those are equal.
 
 /** Characters in a head: at seven bits each, they fit into a safe integer. */
 const headLength = 7;
@@ -77,7 +78,10 @@ function renewHeads(level: Level<unknown>): void {
   level.heads = lows.map((low) => headOf(low, length));
 }
 
-/** A number that does not fall as the text from `start` on rises. Characters beyond ASCII are all alike, and end it. */
+/**
+ * A number that does not fall as the text from `start` on rises. Characters beyond ASCII are all
+ * alike, and end it.
+ */
 function headOf(text: string, start: number): number {
   let head = 0;
   let end = text.length;

@@ -38,7 +38,9 @@ async function beginSnapshot(machine: KeyValueMachine): Promise<() => Promise<Bu
   return async () => Buffer.concat([first, await bytesOfSnapshot(pieces)]);
 }
 
-/** All that a machine shows during and after random writes, which take no turn of the event loop. */
+/**
+ * All that a machine shows during and after random writes, which take no turn of the event loop.
+ */
 async function behaviourOf(machine: KeyValueMachine): Promise<unknown[]> {
   const random = seededRandom(1);
   const shown: unknown[] = [];

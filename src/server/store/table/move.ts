@@ -1,6 +1,7 @@
-// Lets a split or merge take effect at once, however many keys it concerns. The former tables no longer change. A move serves
-// reads from them and keeps the writes, while it fills a new table in the background: first with the keys, then with the writes.
-// The former tables free their pages as it passes them, so the keys are not in memory twice.
+// Lets a split or merge take effect at once, however many keys it concerns. The former tables no
+// longer change. A move serves reads from them and keeps the writes, while it fills a new table in
+// the background: first with the keys, then with the writes. The former tables free their pages as
+// it passes them, so the keys are not in memory twice.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KeyRange } from '../../../index.ts';
@@ -11,12 +12,18 @@ import { lengthOf, type Place } from './page.ts';
 
 /** Keys and kept writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
-/** The steps that each write adds. So a move keeps at most one write for every seven keys, however busy the node is. */
+/**
+ * The steps that each write adds. So a move keeps at most one write for every seven keys, however
+ * busy the node is.
+ */
 export const stepsPerWrite = 8;
 /** A long record counts as one more step for each time that it has this many bytes. */
 const stepBytes = 4_096;
 
-/** The state is that of `inside` for the keys in `range`, and that of `outside` for the others. Neither may change. */
+/**
+ * The state is that of `inside` for the keys in `range`, and that of `outside` for the others.
+ * Neither may change.
+ */
 export interface FormerTables {
   readonly range: Pick<KeyRange, 'has'>;
   readonly inside: KeyTable;
@@ -104,14 +111,20 @@ export class TableMove {
     this.put(key, absent);
   }
 
-  /** Calls `look` with the table once the table has the present state. Later writes stay in the move until `look` has returned. */
+  /**
+   * Calls `look` with the table once the table has the present state. Later writes stay in the move
+   * until `look` has returned.
+   */
   async whenReached<Result>(look: (table: KeyTable) => Result): Promise<Result> {
     if (this.isDone) return look(this.table);
     const last = this.#layers.at(-1) ?? this.#openLayer();
     return new Promise((resolve) => last.onReached.push(() => resolve(look(this.table))));
   }
 
-  /** The layer for new writes. It is never a layer that a caller waits for, or the layer that is being copied into the table. */
+  /**
+   * The layer for new writes. It is never a layer that a caller waits for, or the layer that is
+   * being copied into the table.
+   */
   #openLayer(): Layer {
     const last = this.#layers.at(-1);
     const isTaken = this.#former === undefined && this.#layers.length === 1;
@@ -164,7 +177,10 @@ export class TableMove {
     return left;
   }
 
-  /** Visits the next records. @returns the steps that are left at the end of the cursors; undefined before it */
+  /**
+   * Visits the next records.
+   * @returns the steps that are left at the end of the cursors; undefined before it
+   */
   #pass(
     cursors: readonly Cursor[],
     stepCount: number,

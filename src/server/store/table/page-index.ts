@@ -1,5 +1,6 @@
-// Finds the page of a key: a sorted list of branches, each a sorted list of pages. With two levels, a new page moves a few
-// hundred references however large the table is. This is all that a table has in V8's heap.
+// Finds the page of a key: a sorted list of branches, each a sorted list of pages. With two levels,
+// a new page moves a few hundred references however large the table is. This is all that a table
+// has in V8's heap.
 
 import { must } from '../../../base/assert.ts';
 import { freeBlock, freeSoon } from './blocks.ts';

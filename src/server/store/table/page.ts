@@ -1,5 +1,6 @@
-// A page: the records of neighbouring keys in one block, ascending and without gaps. From the end of the block backwards lies a
-// directory: for each record a word with its offset (the low 16 bits) and the tag of its key. The block grows and shrinks with the records.
+// A page: the records of neighbouring keys in one block, ascending and without gaps. From the end
+// of the block backwards lies a directory: for each record a word with its offset (the low 16 bits)
+// and the tag of its key. The block grows and shrinks with the records.
 
 import { type Block, noSegment, resizeBlock } from './blocks.ts';
 import { compareKey, type Probe } from './record.ts';
@@ -45,7 +46,10 @@ export function recordsOf(page: Page, position: number, end: number): Uint8Array
   return page.segment.bytes.subarray(startOf(page, position), startOf(page, end));
 }
 
-/** The position of a key. Comparing tags avoids reading other records, most of which would miss the processor's cache. */
+/**
+ * The position of a key. Comparing tags avoids reading other records, most of which would miss the
+ * processor's cache.
+ */
 export function findKey(page: Page, key: Probe): number | undefined {
   const { bytes, words } = page.segment;
   const { count, start } = page;

@@ -1,5 +1,6 @@
-// A key with its value as bytes. It has the form of a record in a snapshot, so that a snapshot copies many at once: the key
-// (varint length and UTF-8), index, term, bytes of the value (varints), the value.
+// A key with its value as bytes. It has the form of a record in a snapshot, so that a snapshot
+// copies many at once: the key (varint length and UTF-8), index, term, bytes of the value
+// (varints), the value.
 
 import {
   tryWriteAscii,
@@ -49,7 +50,10 @@ export function probeOf(key: string): Probe {
   return { bytes, byteLength, tag: hash >>> 17 };
 }
 
-/** Negative, zero or positive as the key of the record at `start` is before, at or after `key` among JavaScript strings. */
+/**
+ * Negative, zero or positive as the key of the record at `start` is before, at or after `key` among
+ * JavaScript strings.
+ */
 export function compareKey(bytes: Uint8Array, start: number, key: Probe): number {
   const byteLength = varintAt(bytes, start);
   const keyStart = start + varintBytes(byteLength);
@@ -120,7 +124,10 @@ export function storedAt(bytes: Uint8Array, start: number): StoredValue {
   return { value, index, term };
 }
 
-/** UTF-16 puts U+E000 … U+FFFF, which begin with these two bytes, behind the characters that take four. */
+/**
+ * UTF-16 puts U+E000 … U+FFFF, which begin with these two bytes, behind the characters that take
+ * four.
+ */
 function rankOf(byte: number): number {
   return byte === 0xee || byte === 0xef ? byte + 0x10 : byte;
 }

@@ -1,5 +1,5 @@
-// Two surveys of all keys of a table, neither of which holds up the event loop: where the table's bytes are, for the choice of a
-// split, and the highest version in a range, for a merge.
+// Two surveys of all keys of a table, neither of which holds up the event loop: where the table's
+// bytes are, for the choice of a split, and the highest version in a range, for a merge.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KeyRange } from '../../../index.ts';
@@ -12,7 +12,10 @@ const keysPerTurn = 4_096;
 /** A record already has at least four bytes of its overhead. */
 const addedBytes = recordOverheadBytes - 4;
 
-/** About `count` keys, each of which stands for the same number of bytes. It reads only the pages that have one of them. */
+/**
+ * About `count` keys, each of which stands for the same number of bytes. It reads only the pages
+ * that have one of them.
+ */
 export function sampleKeys(table: KeyTable, count: number): string[] {
   const { recordBytes, keyCount } = table.totals;
   const share = (recordBytes + keyCount * addedBytes) / count;

@@ -1,6 +1,7 @@
-// What a table keeps up with every write, so that nobody has to pass over its keys: their number, their bytes, and the sum of the
-// hashes of their records. A sum does not depend on the order in which the records came. Replicas compare the sum, also those of
-// different releases, so the hash must never change. It detects accidents, not forgeries.
+// What a table keeps up with every write, so that nobody has to pass over its keys: their number,
+// their bytes, and the sum of the hashes of their records. A sum does not depend on the order in
+// which the records came. Replicas compare the sum, also those of different releases, so the hash
+// must never change. It detects accidents, not forgeries.
 
 import { crc32 } from 'node:zlib';
 import { ByteWriter } from '../../../base/bytes.ts';
@@ -8,10 +9,15 @@ import { fieldsAt } from './record.ts';
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 export const recordOverheadBytes = 32;
-/** Longer values enter the hash as their CRC-32, which native code computes several times as fast. */
+/**
+ * Longer values enter the hash as their CRC-32, which native code computes several times as fast.
+ */
 const mixedValueBytesMax = 512;
 
-/** V8 reads whole words quickly only from a buffer that cannot be resized, so a record is copied here. */
+/**
+ * V8 reads whole words quickly only from a buffer that cannot be resized, so a record is copied
+ * here.
+ */
 let copy = new Uint8Array(0);
 let words = new DataView(copy.buffer);
 

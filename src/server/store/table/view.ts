@@ -1,11 +1,15 @@
-// The records of a table as they were at one moment, piece by piece, while writes to it continue. Before a key that is still to
-// come changes, the view saves its record. Copying its whole page would double the table under random writes.
+// The records of a table as they were at one moment, piece by piece, while writes to it continue.
+// Before a key that is still to come changes, the view saves its record. Copying its whole page
+// would double the table under random writes.
 
 import { lowestOf } from './cursor.ts';
 import { absent, KeyTable, type Reader, versionOf } from './key-table.ts';
 import { pageBytesMax } from './page.ts';
 
-/** A piece ends when it has this many bytes, or has passed this many keys that are newer than the view. */
+/**
+ * A piece ends when it has this many bytes, or has passed this many keys that are newer than the
+ * view.
+ */
 const pieceBytes = 65_536;
 const skippedKeysMax = 4_096;
 

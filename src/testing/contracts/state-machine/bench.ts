@@ -1,4 +1,5 @@
-// What the rules of the state machine contract work with: machines under test, and entries that are drawn from a seed.
+// What the rules of the state machine contract work with: machines under test, and entries that are
+// drawn from a seed.
 
 import assert from 'node:assert/strict';
 import { type Random, seededRandom } from '../../../base/random.ts';
@@ -32,7 +33,10 @@ export interface StateMachineSubject<Machine extends StateMachine = StateMachine
    * equal for equal states.
    */
   state?(machine: Machine): unknown;
-  /** The next query for machines that have `query`. Default: bytes that mean nothing, or a typed machine's queries without an argument. */
+  /**
+   * The next query for machines that have `query`. Default: bytes that mean nothing, or a typed
+   * machine's queries without an argument.
+   */
   query?(random: Random): Uint8Array;
   /** Frees what the factory made. Called once, after the test. */
   dispose?(): Promise<void>;

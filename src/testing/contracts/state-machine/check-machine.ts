@@ -35,10 +35,12 @@ export interface MachineCheck<State, Command, Queries = unknown> {
 const stopsMax = 200;
 
 /**
- * Applies the commands to several replicas of a typed machine, and tries its queries and the reads in between.
+ * Applies the commands to several replicas of a typed machine, and tries its queries and the reads
+ * in between.
  *
- * @throws AssertionError the machine depends on the clock or on a variable outside its state, or draws random values; a query or
- *   a read changes the state; `apply` has a bug, such as a TypeError; or a snapshot loses something
+ * @throws AssertionError the machine depends on the clock or on a variable outside its state, or
+ *   draws random values; a query or a read changes the state; `apply` has a bug, such as a
+ *   TypeError; or a snapshot loses something
  * @throws INVALID_ARGUMENT the check is not valid, or `check` or the codec refuses a command
  */
 export async function checkMachine<State, Command, Result, Queries>(

@@ -1,5 +1,5 @@
-// A contract suite is worth what it refuses: a small register machine keeps the contract, and for every rule a variation
-// of it breaks that rule.
+// A contract suite is worth what it refuses: a small register machine keeps the contract, and for
+// every rule a variation of it breaks that rule.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -18,7 +18,10 @@ import {
   stateMachineContract,
 } from './contract.ts';
 
-/** Registers "0" … "9" with bytes in them. A command's type is the register's name; no data clears it. */
+/**
+ * Registers "0" … "9" with bytes in them. A command's type is the register's name; no data clears
+ * it.
+ */
 class Registers {
   values: Map<string, Uint8Array> = new Map();
 

@@ -39,8 +39,8 @@ export interface StateMachineContractOptions {
   /** Whether the machine has snapshots (default true). If not, the subject needs `state`. */
   readonly snapshots?: boolean;
   /**
-   * Whether the machine has `snapshotRange` and `restoreRange` (default false). Its commands must leave keys all over the
-   * hashes, and the compared state must consist of the keys alone.
+   * Whether the machine has `snapshotRange` and `restoreRange` (default false). Its commands must
+   * leave keys all over the hashes, and the compared state must consist of the keys alone.
    */
   readonly ranges?: boolean;
 }

@@ -1,5 +1,5 @@
-// The rules of the state machine contract for what a machine may tell of its state: `stateDigest`, `memoryUse` and
-// `freesMemory`. A machine without the method passes.
+// The rules of the state machine contract for what a machine may tell of its state: `stateDigest`,
+// `memoryUse` and `freesMemory`. A machine without the method passes.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';

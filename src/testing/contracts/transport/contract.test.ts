@@ -1,5 +1,5 @@
-// Runs the transport contract against every transport of this package, with each kind of security. The outboxes are small so that the rules about
-// full ones are reached quickly.
+// Runs the transport contract against every transport of this package, with each kind of security.
+// The outboxes are small so that the rules about full ones are reached quickly.
 
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -18,7 +18,8 @@ import { transportContract } from './contract.ts';
 
 const outboxBytesMax = 4_194_304;
 
-// One certificate that belongs to all nodes of the contract: a transport is made before it is known whose it is.
+// One certificate that belongs to all nodes of the contract: a transport is made before it is known
+// whose it is.
 const directory = mkdtempSync(path.join(tmpdir(), 'kommander-contract-'));
 after(() => rmSync(directory, { recursive: true }));
 await writeCertificates({ directory, nodes: ['a'], hosts: ['b', 'c'] });
@@ -48,7 +49,10 @@ const subjects = {
 
 const networkTransports = { 'grpc transport': grpcTransport, 'rest transport': restTransport };
 
-/** Each rule runs without security and with this many kinds of it, in turn; the full size tries every pair. */
+/**
+ * Each rule runs without security and with this many kinds of it, in turn; the full size tries
+ * every pair.
+ */
 const securitiesPerRule = sized(2, Object.keys(securities).length);
 
 for (const [name, make] of Object.entries(networkTransports)) {

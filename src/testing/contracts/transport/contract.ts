@@ -1,5 +1,6 @@
-// What every `Transport` must do, as tests that any runner can run: `transportContract({ test }, factory)`. Nothing is
-// timed: a test waits for what must happen, and the runner's own timeout ends it when it does not.
+// What every `Transport` must do, as tests that any runner can run:
+// `transportContract({ test }, factory)`. Nothing is timed: a test waits for what must happen, and
+// the runner's own timeout ends it when it does not.
 
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';

@@ -213,7 +213,10 @@ function isEntry(value: object): value is Entry {
   return 'bytes' in value && 'start' in value && 'end' in value;
 }
 
-/** The heartbeat of partition `partitionId` whose commit index is `number`: a frame that tests can tell from others. */
+/**
+ * The heartbeat of partition `partitionId` whose commit index is `number`: a frame that tests can
+ * tell from others.
+ */
 export function numberedFrame(number: number, partitionId = 1): Frame {
   const message: PeerMessage = {
     type: 'heartbeat',

@@ -1,5 +1,6 @@
-// The safety rules of a cluster whose nodes change, checked after every step: one cluster, one roster per version, one
-// disk per replica id, votes only for learners that have caught up, and none for nodes that were removed.
+// The safety rules of a cluster whose nodes change, checked after every step: one cluster, one
+// roster per version, one disk per replica id, votes only for learners that have caught up, and
+// none for nodes that were removed.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';

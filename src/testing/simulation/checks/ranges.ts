@@ -1,5 +1,5 @@
-// The safety rules of partitions that change: one map per version, one owner per key, and a state that follows its keys
-// through every split and merge.
+// The safety rules of partitions that change: one map per version, one owner per key, and a state
+// that follows its keys through every split and merge.
 
 import { isDeepStrictEqual } from 'node:util';
 import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';

@@ -1,6 +1,6 @@
-// The rules for sleeping partitions (docs/internals/raft.md#sleeping-partitions). A replica that sleeps wrongly breaks
-// no safety rule, and the next write or restart hides the mistake, so these checks look for it
-// directly.
+// The rules for sleeping partitions (docs/internals/raft.md#sleeping-partitions). A replica that
+// sleeps wrongly breaks no safety rule, and the next write or restart hides the mistake, so these
+// checks look for it directly.
 
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { ViolationError } from '../records/violation.ts';

@@ -1,4 +1,5 @@
-// How a client's operation reaches its partition: by the partition's id, by `partitionOf` of its key, or by `route`.
+// How a client's operation reaches its partition: by the partition's id, by `partitionOf` of its
+// key, or by `route`.
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode, whole } from '../../../base/codec.ts';

@@ -1,5 +1,5 @@
-// A fault that begins a change of the partitions, waits for one of its moments, and strikes there. These moments last a
-// few milliseconds, so planned faults would rarely meet them.
+// A fault that begins a change of the partitions, waits for one of its moments, and strikes there.
+// These moments last a few milliseconds, so planned faults would rarely meet them.
 
 import type { Random } from '../../../base/random.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

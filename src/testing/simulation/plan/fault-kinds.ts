@@ -1,4 +1,5 @@
-// The kinds of faults and changes that a simulated run can have, and which of them cannot be in one run.
+// The kinds of faults and changes that a simulated run can have, and which of them cannot be in one
+// run.
 
 /** Changes of the cluster's nodes. A run with any of them begins with only some of its nodes. */
 export const fleetFaultKinds = {

@@ -1,4 +1,5 @@
-// The files of snapshots on the disk of one simulated node: simulated files with the faults and the pace of that disk.
+// The files of snapshots on the disk of one simulated node: simulated files with the faults and the
+// pace of that disk.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';

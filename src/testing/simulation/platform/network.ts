@@ -384,7 +384,8 @@ function dispatch(
   const now = time.monotonicMs();
   link.freeAtMs = Math.max(link.freeAtMs, now) + encoded.byteLength / quality.bytesPerMs;
   if (link.freeAtMs - now > keepAliveMs) {
-    // The queue delays the PING beyond its timeout, so the connection is closed and its queue is lost.
+    // The queue delays the PING beyond its timeout, so the connection is closed and its queue is
+    // lost.
     link.freeAtMs = now;
     breakLater(network, connection, 0);
     return;

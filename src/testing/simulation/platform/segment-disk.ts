@@ -44,7 +44,8 @@ export function segmentDisk(options: {
     crash(kind: CrashKind) {
       if (kind === 'power') snapshotFiles.losePower();
       disk.deadly = undefined;
-      // A file that could not be synced may lose what was written to it, even if only the process ends.
+      // A file that could not be synced may lose what was written to it, even if only the process
+      // ends.
       if (kind === 'kill' && disk.state !== 'failing') return 'none';
       const fate = files.losePower();
       if (fate === 'torn') disk.isTornFound = true;

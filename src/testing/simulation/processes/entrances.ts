@@ -1,4 +1,5 @@
-// The options with which a node of a fleet finds its cluster, and a discovery that follows the machines with a delay.
+// The options with which a node of a fleet finds its cluster, and a discovery that follows the
+// machines with a delay.
 
 import { must } from '../../../base/assert.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';

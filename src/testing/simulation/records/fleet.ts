@@ -1,5 +1,5 @@
-// The state of a run in which nodes join, leave and move: how the cluster begins, what its operator wants, and what the
-// cluster has committed, as seen from outside.
+// The state of a run in which nodes join, leave and move: how the cluster begins, what its operator
+// wants, and what the cluster has committed, as seen from outside.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';

@@ -1,5 +1,5 @@
-// The state of a run in which partitions are created, split, merged and moved: what the cluster has committed and applied,
-// as seen from outside.
+// The state of a run in which partitions are created, split, merged and moved: what the cluster has
+// committed and applied, as seen from outside.
 
 import { evenRanges } from '../../../cluster/hash-ranges.ts';
 import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';

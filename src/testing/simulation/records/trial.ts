@@ -1,5 +1,6 @@
-// A trial is a long fault of one node, during which other faults are held back while the cluster goes on changing. Only
-// then is it known who is healthy, so that progress can be judged before the fault ends.
+// A trial is a long fault of one node, during which other faults are held back while the cluster
+// goes on changing. Only then is it known who is healthy, so that progress can be judged before the
+// fault ends.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, WalBatch } from '../../../ports/wal.ts';

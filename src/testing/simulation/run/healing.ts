@@ -1,4 +1,5 @@
-// The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on every member.
+// The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on
+// every member.
 
 import { inspect } from 'node:util';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
@@ -175,7 +176,10 @@ async function tried(
   return problem;
 }
 
-/** Runs `work` in a process, and lets time pass. @returns undefined if `work` has not ended by `endMs` */
+/**
+ * Runs `work` in a process, and lets time pass.
+ * @returns undefined if `work` has not ended by `endMs`
+ */
 async function outcomeOf(
   world: World,
   { life, endMs }: { readonly life: Life; readonly endMs: number },

@@ -95,9 +95,11 @@ export interface Played {
 }
 
 /**
- * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the time of day.
+ * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the
+ * time of day.
  *
- * @throws INVALID_ARGUMENT an option is not valid. A broken rule is not thrown: it is in the result.
+ * @throws INVALID_ARGUMENT an option is not valid. A broken rule is not thrown: it is in the
+ *   result.
  */
 export async function simulate<Input, Output, Machine extends StateMachine>(
   options: SimulationOptions<Input, Output, Machine>,

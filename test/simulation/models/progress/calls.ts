@@ -1,4 +1,5 @@
-// What the rules of progress share: a write that every key-value partition takes, and calls inside a process.
+// What the rules of progress share: a write that every key-value partition takes, and calls inside
+// a process.
 
 import { utf8Bytes } from '../../../../src/base/bytes.ts';
 import type { WaitOptions } from '../../../../src/node/shared/api/calls.ts';

@@ -1,4 +1,5 @@
-// The time of the log follows the true time once all clocks are right: it neither stays shifted nor stands still.
+// The time of the log follows the true time once all clocks are right: it neither stays shifted nor
+// stands still.
 
 import { timestampWallMs } from '../../../../src/time/timestamp.ts';
 import type { ModelProcess } from '../support/model.ts';

@@ -110,7 +110,8 @@ export interface ModelClient<Machine extends StateMachine = StateMachine> {
   /** What the client is to do, if a fault has started it. */
   readonly rush: Pick<Rush, 'partitionId' | 'isReading'> | undefined;
   /**
-   * Runs `work` in some process, often the same one. INVALID_ARGUMENT and errors without a code are violations.
+   * Runs `work` in some process, often the same one. INVALID_ARGUMENT and errors without a code are
+   * violations.
    *
    * @param patienceMs after this time the answer counts as lost, and `work` goes on
    */

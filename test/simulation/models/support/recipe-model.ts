@@ -1,4 +1,5 @@
-// What the models of the recipes share: every process opens the real recipes with its own clock, and works with them.
+// What the models of the recipes share: every process opens the real recipes with its own clock,
+// and works with them.
 
 import { isKommanderError } from '../../../../src/base/errors.ts';
 import { openRecipes, type Recipes, recipeMachine } from '../../../../src/recipes/recipes.ts';

@@ -14,7 +14,10 @@ export interface Pace {
   heldAtTick: number;
   /** Whether the partition is in `holders`. */
   isListed: boolean;
-  /** The tick of the last sparse heartbeat, the end of the log at that heartbeat, and the end at the heartbeat before. */
+  /**
+   * The tick of the last sparse heartbeat, the end of the log at that heartbeat, and the end at the
+   * heartbeat before.
+   */
   beatAtTick: number;
   beatIndex: LogIndex;
   formerBeatIndex: LogIndex;

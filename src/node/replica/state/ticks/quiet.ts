@@ -1,4 +1,5 @@
-// What a node keeps so that idle partitions need no ticks and no heartbeats (docs/internals/raft.md#sleeping-partitions).
+// What a node keeps so that idle partitions need no ticks and no heartbeats
+// (docs/internals/raft.md#sleeping-partitions).
 
 import type { Timestamp } from '../../../../ports/clock.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
@@ -20,7 +21,10 @@ export interface Quiet {
 /** The term and the end of the log with which a replica fell asleep. */
 export interface Sleep extends LogPosition {
   readonly leader: ReplicaId;
-  /** Who is told when the replica wakes: a follower's leader, or the followers that sleep with a leader. */
+  /**
+   * Who is told when the replica wakes: a follower's leader, or the followers that sleep with a
+   * leader.
+   */
   readonly partners: readonly PulseExchange[];
 }
 
@@ -32,7 +36,10 @@ export interface Notice {
   readonly asleepAt: LogPosition | undefined;
 }
 
-/** `up`: each node hears the pulses of the other. `unsupported`: the peer is connected, but not known to take pulses. */
+/**
+ * `up`: each node hears the pulses of the other. `unsupported`: the peer is connected, but not
+ * known to take pulses.
+ */
 export type ExchangeState = 'up' | 'down' | 'unsupported';
 
 /** This node's side of the pulses that it exchanges with one peer. */
@@ -41,13 +48,19 @@ export interface PulseExchange {
   readonly replicaId: ReplicaId;
   /** Invariant: the partners of sleeping replicas are `up`. */
   state: ExchangeState;
-  /** The peer's last pulse: which start of the peer sent it, when it came, and whether the peer had heard this node's present start. */
+  /**
+   * The peer's last pulse: which start of the peer sent it, when it came, and whether the peer had
+   * heard this node's present start.
+   */
   startedAt: Timestamp;
   heardAtTick: number | undefined;
   isHeardBack: boolean;
   /** The number of the last notice from that start of the peer. */
   receivedNumber: number;
-  /** The last notice about each partition, until the peer confirms it. Invariant: ascending by number. */
+  /**
+   * The last notice about each partition, until the peer confirms it. Invariant: ascending by
+   * number.
+   */
   readonly unconfirmed: Map<PartitionId, Notice>;
   noticeCount: number;
 }

@@ -1,4 +1,6 @@
-// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The Prometheus client is loaded with the server: loading it at the first scrape would block a running node.
+// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The
+// Prometheus client is loaded with the server: loading it at the first scrape would block a running
+// node.
 
 import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
 import { utf8Bytes } from '../../../../base/bytes.ts';
@@ -7,7 +9,8 @@ import type { WholeAnswer } from '../../../../net/index.ts';
 import { prometheusName, underscored } from './names.ts';
 
 const processRegistry = new Registry();
-// The client's two timers for the event loop cannot be turned off, only slowed. `kommander.timer.delay` needs none.
+// The client's two timers for the event loop cannot be turned off, only slowed.
+// `kommander.timer.delay` needs none.
 const dayMs = 86_400_000;
 collectDefaultMetrics({
   register: processRegistry,

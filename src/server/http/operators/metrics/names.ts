@@ -1,5 +1,5 @@
-// Names for Prometheus, by the rules of OpenTelemetry's specification. OpenTelemetry's exporter for JavaScript leaves the unit out, so the
-// queries in deploy/ accept both forms.
+// Names for Prometheus, by the rules of OpenTelemetry's specification. OpenTelemetry's exporter for
+// JavaScript leaves the unit out, so the queries in deploy/ accept both forms.
 
 import type { Metric } from '../../../../index.ts';
 

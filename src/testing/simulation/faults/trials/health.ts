@@ -1,5 +1,5 @@
-// Who counts as healthy in a trial. The definitions are narrow: a rule of progress applies only where nothing but the one
-// sick node can explain a delay.
+// Who counts as healthy in a trial. The definitions are narrow: a rule of progress applies only
+// where nothing but the one sick node can explain a delay.
 
 import type { Random } from '../../../../base/random.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
@@ -18,7 +18,10 @@ export interface Scene {
   readonly life: Life;
 }
 
-/** After a power failure, peers need this long to give up their connections to the former process and make new ones. */
+/**
+ * After a power failure, peers need this long to give up their connections to the former process
+ * and make new ones.
+ */
 const reconnectionMs = 3_500;
 
 /** The running members that their peers can reach, and whose removal nobody has asked for. */

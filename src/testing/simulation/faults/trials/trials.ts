@@ -1,5 +1,5 @@
-// The course of every trial: earlier faults are ended, the cluster settles, one node gets its fault, and is cured. A trial
-// that finds no fitting node is left out.
+// The course of every trial: earlier faults are ended, the cluster settles, one node gets its
+// fault, and is cured. A trial that finds no fitting node is left out.
 
 import type { Random } from '../../../../base/random.ts';
 import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';

@@ -1,5 +1,6 @@
-// The wall clock of one node is hours off, for a moment or for long. The node may restart or lead meanwhile, and it leads
-// after the correction. The models judge tickets, sessions, leases and the time of the log.
+// The wall clock of one node is hours off, for a moment or for long. The node may restart or lead
+// meanwhile, and it leads after the correction. The models judge tickets, sessions, leases and the
+// time of the log.
 
 import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
