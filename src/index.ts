@@ -23,13 +23,15 @@ export type {
   NodeLoad,
   PlacementOptions,
 } from './node/shared/api/balance.ts';
-export type { TicketOptions, TicketResult, WriteOptions } from './node/shared/api/calls.ts';
-export {
-  type CommitResult,
-  type ReadOptions,
-  type ReadResult,
-  type ReplicateOptions,
-  type WaitOptions,
+export type {
+  CommitResult,
+  ReadOptions,
+  ReadResult,
+  ReplicateOptions,
+  TicketOptions,
+  TicketResult,
+  WaitOptions,
+  WriteOptions,
 } from './node/shared/api/calls.ts';
 export type { FindingCause } from './node/shared/api/causes.ts';
 export type {
@@ -67,25 +69,25 @@ export type {
 } from './node/shared/api/map.ts';
 export type { MemoryLimit, MemoryStatus, StateSize } from './node/shared/api/memory.ts';
 export type { Metric, MetricPoint } from './node/shared/api/metrics.ts';
-export {
-  type ClusterMember,
-  type KommanderNode,
-  type LogHold,
-  type LogKeeper,
-  type LogStatus,
-  type MemberRole,
-  type MemberStep,
-  type NodeEvents,
-  type NodeListeners,
-  type NodeStatus,
-  type PartitionMembers,
-  type PartitionStatus,
-  type ReadmissionResult,
-  type SetMembersOptions,
-  type SetMembersResult,
-  type StatusOptions,
-  type WantedMembers,
-  type WantedRole,
+export type {
+  ClusterMember,
+  KommanderNode,
+  LogHold,
+  LogKeeper,
+  LogStatus,
+  MemberRole,
+  MemberStep,
+  NodeEvents,
+  NodeListeners,
+  NodeStatus,
+  PartitionMembers,
+  PartitionStatus,
+  ReadmissionResult,
+  SetMembersOptions,
+  SetMembersResult,
+  StatusOptions,
+  WantedMembers,
+  WantedRole,
 } from './node/shared/api/node.ts';
 export type { NodeOptions } from './node/shared/api/options.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/shared/api/routing.ts';
@@ -164,11 +166,11 @@ export type {
   CommittedEntry,
   KeyRange,
   MemoryUse,
+  ProposalInput,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
 } from './ports/state-machine.ts';
-export { type ProposalInput } from './ports/state-machine.ts';
 export type {
   Endpoint,
   Frame,

@@ -1,8 +1,9 @@
 // Every example of the documentation compiles as TypeScript, as strictly as users may ask for, also
 // where it is written without types: readers paste it into either. Only a whole file of JavaScript
-// is checked as that. It is one run of the compiler. Fences
-// ```ts run make up the programs of their page; any other fence is one of its own, which may presume what its page has introduced in words. Which of them run, and what they print, is the matter of docs-programs.test.ts. It uses the built package: `npm
-// test` builds first.
+// is checked as that. It is one run of the compiler. Fences ```ts run make up the programs of their
+// page; any other fence is one of its own, which may presume what its page has introduced in words.
+// Which of them run, and what they print, is the matter of docs-programs.test.ts. It uses the built
+// package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';

@@ -1,9 +1,8 @@
-// The programs of the documentation run. In a guide, a fence
-// ```ts run is code that runs: all of them on one page are one program, in their order, until ```ts
-// run new begins another. The ```text output fences are what it prints. A fence ```ts file=NAME is
-// a file that a test of its own runs.
-// (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built package: `npm
-// test` builds first.
+// The programs of the documentation run. In a guide, a fence ```ts run is code that runs: all of
+// them on one page are one program, in their order, until ```ts run new begins another. The ```text
+// output fences are what it prints. A fence ```ts file=NAME is a file that a test of its own runs.
+// (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built
+// package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';

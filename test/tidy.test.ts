@@ -195,9 +195,9 @@ test('within a node, a layer is imported only through its index.ts', () => {
 });
 
 test('comments are as wide as the code', () => {
-  // One word, such as a link or a command, may be longer.
+  // Indented lines are diagrams or commands, and one word, such as a link, cannot be broken.
   const isWide = (line: string): boolean =>
-    line.length > 100 && isComment(line) && /\S \S/.test(line.replace(/^\W+|`.*?`/g, ''));
+    line.length > 100 && /^\s*(?:\/\/|\/\*\*|\*) \S+ /.test(line.replace(/`.*?`/g, 'code'));
   expectNone(
     files.flatMap(({ path: file, lines }) =>
       lines.flatMap((line, at) => (isWide(line) ? `${file}:${at + 1}` : [])),

@@ -288,3 +288,6 @@ export function assertIndex(value: number): void {
     'indexes and terms are safe, non-negative integers',
   );
 }
+
+/** `unknownPeer`: a response from a replica that is not in the configuration; it was ignored. */
+export type StepOutcome = 'ok' | 'unknownPeer';

@@ -7,11 +7,11 @@ import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { batchOf, entriesFrom } from '../../test/support/rocksdb-rows.ts';
 import { seedsOf } from '../../test/support/test-size.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { encodeRuns } from '../ports/run.ts';
-import type { PartitionWrite, WalBatch } from '../ports/wal.ts';
-import { type Entry, EntryKind } from '../raft/types.ts';
+import { EntryKind } from '../raft/types.ts';
 import { type WalPlace, walContract } from '../testing/contracts/wal/contract.ts';
 import { factsOf, laidOut, membersOf, numbered } from '../testing/contracts/wal/model.ts';
 import { encodeBatchMark } from './engine/record.ts';
@@ -43,27 +43,6 @@ async function inDirectory(body: (path: string) => Promise<void>): Promise<void>
   } finally {
     await rm(path, { recursive: true, force: true });
   }
-}
-
-function entriesFrom(index: number, term: number, count: number): Entry[] {
-  const payloads = Array.from({ length: count }, (_, i) => ({
-    kind: EntryKind.normal,
-    bytes: Uint8Array.from(Buffer.from(`entry ${index + i};`)),
-  }));
-  return numbered(laidOut(payloads), { index, term });
-}
-
-function batchOf(write: Partial<PartitionWrite>, sync = false): WalBatch {
-  const part: PartitionWrite = {
-    partitionId: 1,
-    hardState: undefined,
-    base: undefined,
-    resetLog: false,
-    entries: [],
-    compactThroughIndex: undefined,
-    ...write,
-  };
-  return { writes: [part], meta: new Map(), sync };
 }
 
 /** A closed store with entries 1 … 15 of partition 1 in three runs. */

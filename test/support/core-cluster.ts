@@ -13,6 +13,7 @@ import {
   type SingleChange,
   Transition,
 } from '../../src/raft/conf-change.ts';
+import type { Raft } from '../../src/raft/raft.ts';
 import {
   advance,
   applyConfChange,
@@ -22,8 +23,6 @@ import {
   openRaft,
   propose,
   proposeConfChange,
-  type Raft,
-  type StepOutcome,
   step,
   storageReady,
   takeReady,
@@ -34,6 +33,7 @@ import type { ReadState, Ready, StorageAppend, StorageApply } from '../../src/ra
 import type { ProposeOutcome } from '../../src/raft/replication.ts';
 import { priorityMax, type RaftConfig } from '../../src/raft/state.ts';
 import type { TraceEvent } from '../../src/raft/trace.ts';
+import type { StepOutcome } from '../../src/raft/types.ts';
 import {
   type ConfState,
   type Entry,

@@ -67,7 +67,10 @@ export function linksOf(markdown: string): string[] {
   return [...text.matchAll(/\]\(([^)\s]+)\)/g)].map(([, link = '']) => link);
 }
 
-/** A directory inside the package, so that what runs there finds `kommander` as a user of the package does. */
+/**
+ * A directory inside the package, so that what runs there finds `kommander` as a user of the
+ * package does.
+ */
 export async function inDirectory(body: (directory: string) => Promise<void>): Promise<void> {
   await mkdir(path.join(root, '.kommander'), { recursive: true });
   const directory = await mkdtemp(path.join(root, '.kommander', 'docs-'));
@@ -78,7 +81,9 @@ export async function inDirectory(body: (directory: string) => Promise<void>): P
   }
 }
 
-/** Every endpoint with a port from 7100 to 7199 or 8100 to 8199 becomes a free one on this machine. */
+/**
+ * Every endpoint with a port from 7100 to 7199 or 8100 to 8199 becomes a free one on this machine.
+ */
 export async function withFreePorts(text: string): Promise<string> {
   let replaced = text;
   for (const endpoint of new Set(text.match(/\b\d+\.\d+\.\d+\.\d+:[78]1\d\d\b/g))) {

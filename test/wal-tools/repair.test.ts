@@ -4,8 +4,6 @@
 
 import assert from 'node:assert/strict';
 import { cp, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -35,6 +33,7 @@ import { fakeService } from '../server/fake-node.ts';
 import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
+import { serving, standIn } from '../support/stand-in-peer.ts';
 import {
   batchOf,
   entriesFrom,
@@ -472,43 +471,6 @@ test('nodes of other clusters, the node itself and peers without the entries are
   await cluster.open('b');
   assert.deepEqual(await cluster.contents('c'), await cluster.contents('a'));
 });
-
-/** A server that passes on what `url` says, changed. */
-async function standIn(
-  t: TestContext,
-  url: string,
-  item: string | RegExp,
-  replace: string,
-): Promise<string> {
-  return serving(t, async (path) => {
-    const answer = await fetch(url + path);
-    return { body: Buffer.from((await answer.text()).replace(item, replace)) };
-  });
-}
-
-interface Served {
-  readonly body: Uint8Array;
-  readonly cluster?: string;
-  /** The connection ends before the last byte. */
-  readonly isCut?: boolean;
-}
-
-async function serving(t: TestContext, answer: (path: string) => Promise<Served>): Promise<string> {
-  const server = createServer((request, response) => {
-    void answer(request.url ?? '').then(({ body, cluster = 'x', isCut = false }) => {
-      const length = body.byteLength + (isCut ? 1 : 0);
-      response.writeHead(200, { 'kommander-cluster': cluster, 'content-length': length });
-      if (isCut) response.write(body, () => response.destroy());
-      else response.end(body);
-    });
-  });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  t.after(() => {
-    server.closeAllConnections();
-    server.close();
-  });
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-}
 
 function runBytes(entries: readonly Entry[]): Uint8Array {
   return Buffer.concat(encodeRuns(entries));

@@ -56,7 +56,7 @@ export { graceMs, tickLedgers } from './ledger/expiry.ts';
 export { fingerprintOf, hasFingerprint } from './ledger/fingerprint.ts';
 export { keyReused, sessionExpired, ticketDecided, unknownTicket } from './ledger/ledger-errors.ts';
 export { tableSizeMax } from './ledger/ledger-format.ts';
-export { type Attempt } from './ledger/submitting.ts';
+export type { Attempt } from './ledger/submitting.ts';
 export { homeOfTicket } from './ledger/ticket-names.ts';
 export { endSnapshots } from './loop/closing.ts';
 export { handleDurable } from './loop/durable.ts';
@@ -88,7 +88,7 @@ export { addPause, cancelPause } from './pauses.ts';
 export { dropped, partitionMoved, unledWrite } from './proposals/errors.ts';
 export { failUnsent } from './proposals/forwarded.ts';
 export { sendProposal, submitProposal } from './proposals/proposals.ts';
-export { type Write } from './proposals/write.ts';
+export type { Write } from './proposals/write.ts';
 export { addPartition, nobody } from './ranges/adding.ts';
 export {
   dismissCallers,
@@ -115,7 +115,7 @@ export { isApplierBusy, isRestoring } from './state/apply.ts';
 export { type CoreTrace, newReplicas, type Replicas } from './state/context.ts';
 export { isLagging } from './state/lag.ts';
 export { deliveredIndex, isInUse, keyPrefix, type Outcome, type Receipt } from './state/ledger.ts';
-export { type MissedRemoval } from './state/membership.ts';
+export type { MissedRemoval } from './state/membership.ts';
 export {
   hasReplica,
   newStoredPartition,

@@ -2,89 +2,89 @@
 // settings, and waits.
 
 export { guardedTransport, guardedWal } from './adapters.ts';
-export {
-  type BalanceMethods,
-  type BalanceReport,
-  type BalanceStep,
-  type NodeLoad,
-  type PlacementOptions,
+export type {
+  BalanceMethods,
+  BalanceReport,
+  BalanceStep,
+  NodeLoad,
+  PlacementOptions,
 } from './api/balance.ts';
-export {
-  type CommitResult,
-  type ReadOptions,
-  type ReadResult,
-  type ReplicateOptions,
-  type WaitOptions,
-  type WriteOptions,
+export type {
+  CommitResult,
+  ReadOptions,
+  ReadResult,
+  ReplicateOptions,
+  WaitOptions,
+  WriteOptions,
 } from './api/calls.ts';
 export { type FindingCause, findingCauses } from './api/causes.ts';
-export {
-  type Comparison,
-  type ComparisonOutcome,
-  type RebuildOptions,
-  type Verdict,
-  type Verification,
+export type {
+  Comparison,
+  ComparisonOutcome,
+  RebuildOptions,
+  Verdict,
+  Verification,
 } from './api/comparison.ts';
-export {
-  type BugReport,
-  type ConnectionReport,
-  type DiagnosisMethods,
-  type ExplainOptions,
-  type Explanation,
-  type Finding,
-  type NodeOverview,
-  type NodeReport,
-  type PartitionExplanation,
-  type PartitionOverview,
-  type RangeChangeReport,
-  type ReplicaReport,
-  type StateReport,
+export type {
+  BugReport,
+  ConnectionReport,
+  DiagnosisMethods,
+  ExplainOptions,
+  Explanation,
+  Finding,
+  NodeOverview,
+  NodeReport,
+  PartitionExplanation,
+  PartitionOverview,
+  RangeChangeReport,
+  ReplicaReport,
+  StateReport,
 } from './api/diagnosis.ts';
-export { type FeedEntry, type FeedOptions, type KeyMove } from './api/feed.ts';
-export {
-  type PartitionChange,
-  type PartitionChangeOptions,
-  type PartitionInfo,
-  type PartitionMethods,
+export type { FeedEntry, FeedOptions, KeyMove } from './api/feed.ts';
+export type {
+  PartitionChange,
+  PartitionChangeOptions,
+  PartitionInfo,
+  PartitionMethods,
 } from './api/map.ts';
-export { type MemoryLimit, type MemoryStatus, type StateSize } from './api/memory.ts';
-export {
-  type CallCounts,
-  type DurationName,
-  type MetersJson,
-  type Metric,
-  type MetricPoint,
+export type { MemoryLimit, MemoryStatus, StateSize } from './api/memory.ts';
+export type {
+  CallCounts,
+  DurationName,
+  MetersJson,
+  Metric,
+  MetricPoint,
 } from './api/metrics.ts';
-export {
-  type ClusterMember,
-  type KommanderNode,
-  type LogHold,
-  type LogKeeper,
-  type NodeListeners,
-  type NodeStatus,
-  type PartitionStatus,
-  type ReadmissionResult,
-  type SetMembersOptions,
-  type SetMembersResult,
-  type StatusOptions,
+export type {
+  ClusterMember,
+  KommanderNode,
+  LogHold,
+  LogKeeper,
+  NodeListeners,
+  NodeStatus,
+  PartitionStatus,
+  ReadmissionResult,
+  SetMembersOptions,
+  SetMembersResult,
+  StatusOptions,
 } from './api/node.ts';
-export { type NodeOptions } from './api/options.ts';
-export {
-  type QueryOptions,
-  type Route,
-  type RoutedAnswer,
-  type RoutedCommit,
+export type { NodeOptions } from './api/options.ts';
+export type {
+  QueryOptions,
+  Route,
+  RoutedAnswer,
+  RoutedCommit,
 } from './api/routing.ts';
-export { type OpenTicket, type TicketMethods } from './api/tickets.ts';
-export { type TypedPartition, type TypedRoute } from './api/typed.ts';
-export {
-  type FeatureName,
-  type FeatureObstacle,
-  type FeatureStatus,
-  type NodeRelease,
-  type RestartVerdict,
-  type UpgradeStatus,
-  type WayBack,
+export type { OpenTicket, TicketMethods } from './api/tickets.ts';
+export type { TypedPartition, TypedRoute } from './api/typed.ts';
+export type {
+  FeatureName,
+  FeatureObstacle,
+  FeatureStatus,
+  NodeRelease,
+  RestartVerdict,
+  UpgradeStatus,
+  WayBack,
 } from './api/upgrade.ts';
 export { badArgument } from './bad-argument.ts';
 export {
@@ -214,7 +214,7 @@ export {
   type NodeSettings,
   usualCheckpoint,
 } from './options.ts';
-export { type Instruments, type Probe } from './state/telemetry.ts';
+export type { Instruments, Probe } from './state/telemetry.ts';
 export {
   appendAll,
   closeStateStream,

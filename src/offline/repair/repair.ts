@@ -39,9 +39,10 @@ const keptMax = 1_000;
 /**
  * Repairs the store in `path`, if it is damaged.
  *
- * @throws REPAIR_REFUSED   these peers cannot provide what is damaged; nothing was changed
+ * @throws REPAIR_REFUSED these peers cannot provide what is damaged; nothing was changed
  * @throws TRANSPORT_FAILED a peer does not answer; nothing was changed
- * @throws WRONG_CLUSTER    a peer belongs to another cluster or is the damaged node itself; nothing was changed
+ * @throws WRONG_CLUSTER a peer belongs to another cluster or is the damaged node itself; nothing
+ *   was changed
  * @throws WAL_LOCKED, WAL_VERSION, WAL_FAILED, INVALID_ARGUMENT, MISSING_DEPENDENCY
  */
 export async function repairStore(

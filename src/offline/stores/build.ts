@@ -26,7 +26,8 @@ import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
  *
  * @param check compares what was read back, and returns the problems
  * @throws INVALID_ARGUMENT the directory exists: an earlier run was interrupted
- * @throws WAL_FAILED       what was read back is wrong; the directory is removed, as after every other error
+ * @throws WAL_FAILED what was read back is wrong; the directory is removed, as after every other
+ *   error
  */
 export async function buildStore(build: {
   readonly engine: WalEngine;

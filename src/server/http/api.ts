@@ -86,8 +86,8 @@ interface ApiState {
  * Opens the server; it answers SERVER_STARTING until a service is attached.
  *
  * @throws TRANSPORT_FAILED the address cannot be bound
- * @throws INVALID_OPTION   `listen` is not an endpoint, or other machines reach it without authentication; the tokens or
- *                          certificates cannot be read
+ * @throws INVALID_OPTION `listen` is not an endpoint, or other machines reach it without
+ *   authentication; the tokens or certificates cannot be read
  */
 export async function openHttpApi(options: HttpApiOptions): Promise<HttpApi> {
   const { listen, insecure = false, observer = () => {}, clock = systemClock } = options;
