@@ -45,9 +45,7 @@ export interface ReplicaOwner {
   readonly onUnwatched: (partition: Partition) => void;
 }
 
-/**
- * The calls that go upwards within this layer. Only `turns.ts`, `storage/` and `reads/` make them.
- */
+/** The calls that go upwards within this layer. `building.ts` connects them to their functions. */
 export interface Loop {
   /** Opens a partition with its state machine while the node runs. */
   readonly openPartition: (stored: StoredPartition) => Partition;

@@ -67,8 +67,6 @@ export interface StorageWriter {
   readonly lazyMeta: Map<string, Uint8Array>;
   /** When the last synced write for a partition began; 0 before the first one. */
   syncedAt: Timestamp;
-  /** `syncedAt` has changed since the peers were last told of it. */
-  hasSyncNews: boolean;
   /** Synced writes that have succeeded since the start, and how long they took together. */
   syncCount: number;
   syncMs: number;
@@ -91,7 +89,6 @@ export function newStorageWriter(): StorageWriter {
     meta: new Map(),
     lazyMeta: new Map(),
     syncedAt: 0,
-    hasSyncNews: false,
     syncCount: 0,
     syncMs: 0,
   };
