@@ -71,7 +71,8 @@ export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
     partitionWrite(partition.id, { hardState }),
   );
   try {
-    await write(replicas, writes, false);
+    // The write takes the pending `meta` along, which then counts as durable.
+    await write(replicas, writes, writer.meta.size > 0);
   } catch (error) {
     return handleFailure(replicas, error);
   }
