@@ -43,8 +43,10 @@ export async function searchLeader<Response>(
   ask: (nodeId: NodeId) => Promise<Response>,
 ): Promise<Response> {
   const { leadership } = partition;
-  const likely = hasReplica(partition) ? leaderNode(replicas, partition) : leadership.found;
-  if (likely === replicas.settings.nodeId) return ask(likely);
+  const known = leaderNode(replicas, partition);
+  const likely = hasReplica(partition) ? known : leadership.found;
+  // Only the core can tell that this node leads: `found` may be an expectation from long ago.
+  if (likely === replicas.settings.nodeId && likely === known) return ask(likely);
   for (let hint: unknown = likely; untried.length > 0; ) {
     const hinted = untried.indexOf(hint as NodeId);
     // At random, so that a silent peer does not use up the time of every call.
