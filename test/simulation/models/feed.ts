@@ -111,6 +111,11 @@ async function consume(
       return;
     } catch (error) {
       if (isKommanderError(error, 'ABORTED')) return;
+      if (isKommanderError(error, 'QUEUE_FULL')) {
+        // Some seeds allow so few calls between nodes that the feeds of one node reach the bound.
+        await process.sleep(run.settings.electionMs / 4);
+        continue;
+      }
       if (!isKommanderError(error, 'ENTRIES_COMPACTED')) throw error;
       run.count('compacted');
       if (error.details.firstIndex === undefined) return;
