@@ -5,12 +5,14 @@ import { test } from 'node:test';
 import { connect, layersOf } from '../../../test/support/layers.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { replicaTopic } from '../control/partitions/range-calls.ts';
+import { sampleTopic } from '../replica/comparison/sampling.ts';
 import { callPeer, failCalls } from './calls.ts';
+import type { CallRoom } from './context.ts';
 
 test('callers that fill the table of calls leave room for 1,024 calls of upkeep', async () => {
   const { host } = await layersOf({ queuedEntriesMax: 2 });
   connect(host, 'b');
-  const { isUpkeep: _, ...plain } = replicaTopic;
+  const { room: _, ...plain } = replicaTopic;
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
   const topics = [plain, plain, plain, ...Array.from({ length: 1_025 }, () => replicaTopic)];
   const calls = topics.map((topic) =>
@@ -22,4 +24,22 @@ test('callers that fill the table of calls leave room for 1,024 calls of upkeep'
   const outcomes = await Promise.all(calls);
   const refused = outcomes.flatMap((isRefused, at) => (isRefused === true ? at : []));
   assert.deepEqual(refused, [2, 1_027]);
+});
+
+test('comparisons that wait for a sick peer leave room for callers and for upkeep', async () => {
+  const { host } = await layersOf({ queuedEntriesMax: 2 });
+  connect(host, 'b');
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
+  const call = (room: CallRoom | undefined): Promise<unknown> =>
+    callPeer(host.peers, 'b', {
+      topic: { ...replicaTopic, room: room ?? 'callers' },
+      request: 1,
+      limits,
+    }).catch((error: unknown) => isKommanderError(error) && error.code);
+  const comparisons = Array.from({ length: 1_025 }, () => call(sampleTopic.room));
+  const others = [call('callers'), call('upkeep')];
+  failCalls(host.peers);
+  assert.equal((await Promise.all(comparisons)).indexOf('QUEUE_FULL'), 1_024);
+  assert.deepEqual(await Promise.all(others), ['PEER_UNAVAILABLE', 'PEER_UNAVAILABLE']);
+  assert.deepEqual(host.peers.callCounts, { callers: 0, upkeep: 0, comparison: 0 });
 });

@@ -9,12 +9,12 @@ import { FreeKommanderError, isKommanderError, KommanderError } from '../../base
 import { type CallResponseItem, type Frame, Lane, type NodeId } from '../../ports/transport.ts';
 import type { WaitLimits } from '../shared/index.ts';
 import { nowMs, takeRequestId, waited } from '../shared/index.ts';
-import type { Peers } from './context.ts';
+import type { CallRoom, Peers } from './context.ts';
 import { peerHas } from './features.ts';
 import { isTakingPart, type PeerTable } from './table.ts';
 
-/** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
-const upkeepCallsMax = 1_024;
+/** A room for the node's own calls takes this many, or `queuedEntriesMax` if that is more. */
+const ownCallsMax = 1_024;
 
 /** @template Context what `answer` needs; `never` where the topic is only called */
 export interface Topic<Request, Response, Context = never> {
@@ -24,11 +24,8 @@ export interface Topic<Request, Response, Context = never> {
   readonly response: Codec<Response>;
   /** The call has no effect, so a node that closes does not wait for it. */
   readonly isReadOnly?: true;
-  /**
-   * The call is the cluster's own work, which must go on while applications fill the table of
-   * calls.
-   */
-  readonly isUpkeep?: true;
+  /** The bound against which its calls count. Default: `callers`. */
+  readonly room?: CallRoom;
   /** A `KommanderError` that this function throws goes to the caller. */
   answer(context: Context, request: Request, from: NodeId): Response | Promise<Response>;
 }
@@ -77,8 +74,10 @@ export async function callPeer<Request, Response>(
     throw unavailable(peer, `this node is ${peers.node.state}`, false);
   if (peer === nodeId) return callSelf(peers, { topic, request, limits });
   if (!takesCalls(peers, peer)) throw unavailable(peer, 'it is not connected', false);
-  if (peers.calls.size >= queuedEntriesMax + (topic.isUpkeep ? upkeepCallsMax : 0)) {
-    const message = `${queuedEntriesMax} calls wait for other nodes, the maximum; try again later`;
+  const { room = 'callers' } = topic;
+  const countMax = room === 'callers' ? queuedEntriesMax : Math.max(queuedEntriesMax, ownCallsMax);
+  if (peers.callCounts[room] >= countMax) {
+    const message = `${countMax} calls wait for other nodes, the maximum; try again later`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { queuedEntriesMax } });
   }
   const response = await waited<Uint8Array>(limits, (wait) => {
@@ -86,7 +85,8 @@ export async function callPeer<Request, Response>(
     const bytes = encode(topic.request, request);
     wait.mayTakeEffect = !topic.isReadOnly;
     wait.trace?.forwarded(peer);
-    peers.calls.set(requestId, { peer, wait });
+    peers.calls.set(requestId, { peer, wait, room });
+    peers.callCounts[room] += 1;
     peers.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
     peers.scheduleFlush();
   });
@@ -127,7 +127,7 @@ export function handleCallResponse(peers: Peers, from: NodeId, item: CallRespons
   const { requestId, bytes, refused, mayHaveCommitted } = item;
   const call = peers.calls.get(requestId);
   if (call?.peer !== from) return;
-  peers.calls.delete(requestId);
+  forget(peers, requestId);
   if (refused === undefined) call.wait.succeed(bytes);
   else call.wait.fail(new FreeKommanderError(refused.message, { ...refused, mayHaveCommitted }));
 }
@@ -157,7 +157,7 @@ export function failUnsentCalls(peers: Peers, items: Frame['items']): void {
 
 function fail(peers: Peers, requestId: number, reason: string): void {
   const call = peers.calls.get(requestId);
-  peers.calls.delete(requestId);
+  forget(peers, requestId);
   call?.wait.fail(unavailable(call.peer, reason, call.wait.mayTakeEffect));
 }
 
@@ -181,4 +181,10 @@ export const unknownCallReason = 'its version lacks this call';
 /** Whether a call failed because the peer runs a release without its topic. */
 export function isUnknownCall(error: unknown): boolean {
   return isKommanderError(error, 'PEER_UNAVAILABLE') && error.details.reason === unknownCallReason;
+}
+
+function forget({ calls, callCounts }: Peers, requestId: number): void {
+  const room = calls.get(requestId)?.room;
+  if (room !== undefined) callCounts[room] -= 1;
+  calls.delete(requestId);
 }

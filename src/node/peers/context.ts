@@ -6,6 +6,12 @@ import type { Shared, Wait } from '../shared/index.ts';
 import type { Outbox } from './outbox.ts';
 import { type MemberTable, newPeer, type Release } from './table.ts';
 
+/**
+ * Each kind of call has its own bound, so that none holds up another. Applications may fill the
+ * room of `callers`, and the comparisons of replicas may wait long for a sick peer.
+ */
+export type CallRoom = 'callers' | 'upkeep' | 'comparison';
+
 /** What a node knows about releases, beside that of each peer. */
 export interface Releases {
   readonly own: Release;
@@ -35,11 +41,12 @@ export interface Peers extends Shared, MemberTable {
   readonly scheduleFlush: () => void;
   /** Stores metadata with the next write. */
   readonly storeMeta: (key: string, value: Uint8Array) => void;
-  /**
-   * The calls that wait for their responses, by request id. There are at most `queuedEntriesMax`,
-   * and some more for upkeep.
-   */
-  readonly calls: Map<number, { readonly peer: NodeId; readonly wait: Wait<Uint8Array> }>;
+  /** The calls that wait for their responses, by request id. */
+  readonly calls: Map<
+    number,
+    { readonly peer: NodeId; readonly wait: Wait<Uint8Array>; readonly room: CallRoom }
+  >;
+  readonly callCounts: Record<CallRoom, number>;
   /** How this node answers each topic, by its name. */
   readonly answers: Map<string, AnsweredTopic>;
   /** The functions that end the pauses of callers who wait to try again. */
@@ -56,6 +63,7 @@ export function newPeers(
     ...shared,
     ...given,
     calls: new Map(),
+    callCounts: { callers: 0, upkeep: 0, comparison: 0 },
     answers: new Map(),
     sleepers: new Set(),
     table: new Map(),

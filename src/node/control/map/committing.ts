@@ -51,7 +51,7 @@ export function commitMap(
 
 export const commitTopic: Topic<MapCommand, Committed, Control> = {
   name: 'commit-map',
-  isUpkeep: true,
+  room: 'upkeep',
   request: mapCommandCodec,
   response: record<Committed>({ version: whole, nextPartitionId: whole }),
   async answer(control, command) {
@@ -102,7 +102,7 @@ function noMap(control: Control, reason: string): KommanderError {
 
 export const mapVersionTopic: Topic<void, number, Control> = {
   name: 'map-version',
-  isUpkeep: true,
+  room: 'upkeep',
   request: nothing,
   response: whole,
   async answer(control) {
@@ -116,7 +116,7 @@ export const mapVersionTopic: Topic<void, number, Control> = {
 
 export const mapTopic: Topic<void, PartitionMap, Control> = {
   name: 'map',
-  isUpkeep: true,
+  room: 'upkeep',
   request: nothing,
   response: mapCodec,
   answer: (control) => control.cluster.map,

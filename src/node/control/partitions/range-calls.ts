@@ -24,7 +24,7 @@ export function stepPartitionId(step: RangeStep): PartitionId {
  */
 export const stepTopic: Topic<RangeStep, void, Control> = {
   name: 'range-step',
-  isUpkeep: true,
+  room: 'upkeep',
   request: rangeStepCodec,
   response: nothing,
   async answer(control, step) {
@@ -63,7 +63,7 @@ interface ReplicaFacts {
 
 export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control> = {
   name: 'replica',
-  isUpkeep: true,
+  room: 'upkeep',
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
   answer(control, partitionId) {

@@ -64,6 +64,7 @@ export interface SampleRequest {
  */
 export const sampleTopic: Topic<SampleRequest, Sample, Replicas> = {
   name: 'comparison.sample',
+  room: 'comparison',
   request: record<SampleRequest>({
     partitionId: whole,
     index: whole,

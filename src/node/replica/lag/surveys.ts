@@ -46,7 +46,7 @@ interface Progress {
 
 export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = {
   name: 'progress',
-  isUpkeep: true,
+  room: 'upkeep',
   request: list(whole, lagLimits.partitionsMax),
   response: record<Progress>({
     appliedIndexes: list(whole, lagLimits.partitionsMax),

@@ -31,6 +31,7 @@ type Notice = Pick<Shortage, 'limit' | 'limitBytes'> & {
 /** A request without a notice means that the caller is not short of memory any more. */
 export const shortageTopic: Topic<Notice | undefined, void, Replicas> = {
   name: 'memory.shortage',
+  room: 'upkeep',
   request: optional(
     record<Notice>({
       limit: choice(['heap', 'resident', 'quota']),
