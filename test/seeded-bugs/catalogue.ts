@@ -25,7 +25,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'vote-in-known-term-not-stored',
     says: 'A vote in a term that was stored before is not stored: after a restart it is given again.',
     profile: 'quick',
-    seed: 12,
+    seed: 13,
     places: [{ function: 'isPromiseChanged', change: { only: 'left', of: '||' } }],
   },
   {
@@ -300,7 +300,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 15,
+    seed: 23,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -394,7 +394,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 17,
+    seed: 30,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -424,7 +424,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 29,
+    seed: 5,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -495,7 +495,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 18,
+    seed: 51,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

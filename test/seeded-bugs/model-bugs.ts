@@ -269,7 +269,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Replicas measure a lease by their wall clocks.',
     profile: 'pauses',
     model: 'lock',
-    seed: 25,
+    seed: 30,
     places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
   },
   {
@@ -329,7 +329,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 12,
+    seed: 6,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -358,7 +358,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 2,
+    seed: 4,
     places: [{ function: 'replaceState', beside: 'storeCopy', change: { without: 'useSnapshot' } }],
   },
   {
