@@ -128,6 +128,7 @@ async function checkNotTaken(ward: Ward): Promise<void> {
   const { run, trial, sick, healthy, name, signal, partitionId } = ward;
   const struckMs = run.nowMs();
   await pass(ward, boundMs(run) / 2);
+  const wasFull = sick.node.status().diskFull;
   // No lease expires within the trial, so a lease that was taken in vain stays visible.
   const lease = { leaseMs: 60_000 };
   const got = new Set<string>();
@@ -145,6 +146,8 @@ async function checkNotTaken(ward: Ward): Promise<void> {
   const takenNames = Object.entries(taken ?? {}).flatMap(([what, is]) => (is ? what : []));
   await pass(ward, boundMs(run), () => takenNames.every((what) => got.has(what)));
   if (taken === undefined || !trial.isSoundSince(trial.nodeId, struckMs)) return;
+  // The log may have had room in its segment until the workers wrote, so the node could not know.
+  if (!wasFull && sick.node.status().diskFull) return;
   const inVain = takenNames.filter((what) => !got.has(what));
   run.count('notTakenInVain');
   run.check(
