@@ -502,7 +502,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 31,
+    seed: 129,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {
