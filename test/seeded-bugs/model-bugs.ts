@@ -33,8 +33,12 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 61,
-    places: [{ function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } }],
+    seed: 42,
+    // Either of the two would raise the stamp.
+    places: [
+      { function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } },
+      { function: 'expire', beside: 'absorb', change: { without: 'forgottenStamp' } },
+    ],
   },
   {
     id: 'earlier-attempts-denied',
