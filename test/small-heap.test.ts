@@ -26,7 +26,7 @@ for (const mode of ['plain', 'worker']) {
         isFound: true,
         copies: ['MEMORY_FULL', 'MEMORY_FULL'],
       });
-      const { neededMib = 0 } = await run('start', 44);
+      const { neededMib = 0 } = await run('start', 56);
       assert.ok(neededMib >= 80 && neededMib < 200, `it asks for ${neededMib} MiB`);
       assert.deepEqual(await run('start', 80), { isWritten: true });
     }));

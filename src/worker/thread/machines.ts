@@ -144,11 +144,12 @@ export class StandIns {
       resultCodec: standInCodec(id),
       snapshot: async () => bytesOf(channel, await channel.call('snapshot', id)),
       concurrentSnapshots: true,
-      restore: (data) => replaceState(channel, data, (state) => channel.call('restore', id, state)),
+      restore: (data) =>
+        replaceState(channel, this.gauge, data, (state) => channel.call('restore', id, state)),
       snapshotRange: async (range) =>
         bytesOf(channel, await channel.call('snapshotRange', id, sent(range))),
       restoreRange: (range, data, sourceIndex) =>
-        replaceState(channel, data, (state) =>
+        replaceState(channel, this.gauge, data, (state) =>
           channel.call('restoreRange', id, sent(range), data && state, sourceIndex),
         ),
       copyRange: (range, source, sourceIndex) =>
@@ -198,13 +199,20 @@ function bytesOf(channel: ChannelToApplication, sent: SentSnapshot): SnapshotByt
 
 async function replaceState(
   channel: ChannelToApplication,
+  gauge: StandInGauge,
   data: SnapshotData | undefined,
   call: (state: SentState) => Promise<void>,
 ): Promise<void> {
   // The restore must travel in a later parcel than the answers to earlier reads, whose callers must
   // see the state first.
   await nextTurn(systemClock);
-  const source = channel.register((sink: Sink<Uint8Array>) => sendAll(channel, sink, data ?? []));
+  const source = channel.register((sink: Sink<Uint8Array>) =>
+    sendAll(
+      channel,
+      sink,
+      gauge.measuring(data ?? [], () => channel.call(sink.drained)),
+    ),
+  );
   await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() =>
     channel.unregister(source),
   );

@@ -20,14 +20,33 @@ export class StandInGauge implements MemoryGauge {
     residentLimitBytes: 1,
   };
   #isAsking = false;
+  #restoreNeeds: MemoryNeeds | undefined;
 
   constructor(channel: ChannelToApplication) {
     this.#channel = channel;
   }
 
   read(needs: MemoryNeeds | undefined): MemoryReading {
+    if (needs?.phase === 'restoring') this.#restoreNeeds = needs;
     if (!this.#isAsking) void Promise.allSettled([this.refresh(needs)]);
     return this.#reading;
+  }
+
+  /**
+   * The pieces of a state. Once the heap is half full, each waits until the application has taken
+   * the one before it and was measured again: the node ends a restore just before the heap is
+   * exhausted, which figures from some pieces ago would not show in time.
+   */
+  async *measuring(
+    pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    drained: () => Promise<unknown>,
+  ): AsyncGenerator<Uint8Array> {
+    for await (const piece of pieces) {
+      yield piece;
+      if (this.#reading.heapBytes < this.#reading.heapLimitBytes / 2) continue;
+      await drained();
+      await this.refresh(this.#restoreNeeds);
+    }
   }
 
   /** Rejects when the channel is closed. */
