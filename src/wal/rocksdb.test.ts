@@ -7,7 +7,7 @@ import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { batchOf, entriesFrom } from '../../test/support/rocksdb-rows.ts';
+import { batchOf, entriesFrom } from '../../test/support/sqlite-files.ts';
 import { seedsOf } from '../../test/support/test-size.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { encodeRuns } from '../ports/run.ts';

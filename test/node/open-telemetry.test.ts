@@ -18,7 +18,7 @@ import {
 } from '@opentelemetry/sdk-trace';
 import { must } from '../../src/base/assert.ts';
 import { heldDurationsMax } from '../../src/node/services/metrics/instruments.ts';
-import { rootSpansPerSecondMax } from '../../src/node/shared/telemetry/write-spans.ts';
+import { rootSpansPerSecondMax } from '../../src/node/services/metrics/write-spans.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
 import { electionMs, testSettings, text } from '../support/node-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';

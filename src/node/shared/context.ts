@@ -56,3 +56,8 @@ export function retryAtMs(shared: Shared): number {
 export function isHostStopped(shared: Shared): boolean {
   return shared.node.isDrained || shared.node.state === 'failed' || shared.node.state === 'closed';
 }
+
+/** What OpenTelemetry needs of a node. */
+export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {
+  readonly node: { readonly tickCount: number };
+};

@@ -96,6 +96,7 @@ export {
   restMs,
   retryingMs,
 } from './call-options.ts';
+export type { Observed } from './context.ts';
 export { type Cluster, isHostStopped, nowMs, retryAtMs, type Shared } from './context.ts';
 export { type EventHub, eventHub } from './events.ts';
 export {
@@ -214,7 +215,7 @@ export {
   type NodeSettings,
   usualCheckpoint,
 } from './options.ts';
-export type { Instruments, Probe } from './state/telemetry.ts';
+export type { Instruments, Probe, Telemetry, WriteTrace } from './state/telemetry.ts';
 export {
   appendAll,
   closeStateStream,
@@ -228,6 +229,7 @@ export {
 export { bucketBoundsMs } from './telemetry/histogram.ts';
 export { metersJson } from './telemetry/meters.ts';
 export {
+  errorTypeOf,
   newTelemetry,
   noteDuration,
   probed,
@@ -235,7 +237,6 @@ export {
   renewSamplers,
   writeProbe,
 } from './telemetry/probes.ts';
-export { type Observed, writeTracer } from './telemetry/write-spans.ts';
 export { noteMarkStored, storedTime, writeMark } from './time/marks.ts';
 export { ageMs, type Moment, momentOf } from './time/moments.ts';
 export {

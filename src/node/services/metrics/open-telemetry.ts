@@ -5,10 +5,10 @@
 import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../../base/release.ts';
 import type { Metric, Observed } from '../../shared/index.ts';
-import { writeTracer } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { metricsOf } from './collecting.ts';
 import { openInstruments } from './instruments.ts';
+import { writeTracer } from './write-spans.ts';
 
 /** Where all copies of version 1 of the API share what is registered. */
 const registryKey = Symbol.for('opentelemetry.js.api.1');

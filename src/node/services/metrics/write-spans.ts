@@ -4,15 +4,8 @@
 import type * as Api from '@opentelemetry/api';
 import { isKommanderError } from '../../../base/errors.ts';
 import { releaseVersion } from '../../../base/release.ts';
-import type { CommitResult } from '../api/calls.ts';
-import type { Shared } from '../context.ts';
-import type { Telemetry, WriteTrace } from '../state/telemetry.ts';
-import { errorTypeOf } from './probes.ts';
-
-/** What OpenTelemetry needs of a node. */
-export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {
-  readonly node: { readonly tickCount: number };
-};
+import type { CommitResult, Observed, Telemetry, WriteTrace } from '../../shared/index.ts';
+import { errorTypeOf } from '../../shared/index.ts';
 
 /** Limits the spans of writes outside any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
