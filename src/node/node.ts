@@ -55,10 +55,12 @@ import {
   backUp,
   diagnosisMethods,
   feedOf,
+  machineKeys,
   metricsOf,
   query,
   queryReplica,
   rebuild,
+  routeAt,
   routeOf,
   ticketMethods,
   typedPartition,
@@ -235,6 +237,16 @@ export function nodeOf(host: Host): KommanderNode {
     machineOf: (partitionId) => partitionOf(host.replicas, partitionId).machine,
     isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
+    keysOf: (machine) =>
+      machineKeys(
+        {
+          settings: host.settings,
+          map: () => host.cluster.map,
+          machineOf: owner.machineOf,
+          routeAt: (hash) => routeAt(host.services, hash),
+        },
+        machine,
+      ),
   };
   return node;
 }

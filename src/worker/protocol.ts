@@ -60,7 +60,6 @@ type PlainMethods<IsAsync extends boolean> = {
 
 export type SyncMethods = PlainMethods<false>;
 export type ProxiedMethods = Omit<PlainMethods<true>, 'read'>;
-type Key = string | Uint8Array;
 
 /** `rangeVersion` comes from the map by which the application has chosen the partition. */
 export interface WritingMethods {
@@ -69,7 +68,7 @@ export interface WritingMethods {
     partitionId: PartitionId,
     ...given: WriteArguments
   ): Promise<SentCommit>;
-  replicateByKey(key: Key, ...given: WriteArguments): Promise<SentCommit>;
+  replicateByKey(hash: number, ...given: WriteArguments): Promise<SentCommit>;
   commit(ticket: string, options?: WaitOptions): Promise<SentCommit>;
 }
 
@@ -77,11 +76,11 @@ export interface WritingMethods {
 export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderNode, 'checkpoint'> {
   read(rangeVersion: number, partitionId: PartitionId, options?: ReadOptions): Promise<ReadResult>;
   readByKey(
-    key: Key,
+    hash: number,
     reader: CallbackId<(partitionId: PartitionId, index: LogIndex) => unknown>,
     options?: ReadOptions,
   ): Promise<unknown>;
-  queryByKey(key: Key, request: Uint8Array, options?: ReadOptions): Promise<RoutedAnswer>;
+  queryByKey(hash: number, request: Uint8Array, options?: ReadOptions): Promise<RoutedAnswer>;
   entries(
     sink: Sink<FeedEntry | KeyMove>,
     partitionId: PartitionId,

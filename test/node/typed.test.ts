@@ -176,6 +176,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     node: cluster.node('a'),
     machineOf: () => machine,
     isMerged: () => false,
+    keysOf: () => assert.fail(),
     indexOf: () => 1,
   };
   const { promise: released, resolve: release } = Promise.withResolvers<void>();

@@ -84,6 +84,7 @@ test('the status names the generation of each node, and who holds each feature b
       'loans bcde',
       'fingerprints bcde',
       'gaps bcde',
+      'services bcde',
     ],
   );
 });
@@ -159,6 +160,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'loans c:hold',
     'fingerprints c:hold',
     'gaps c:hold',
+    'services c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -172,6 +174,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'loans c:hold',
     'fingerprints c:hold',
     'gaps c:hold',
+    'services c:hold',
   ]);
 });
 

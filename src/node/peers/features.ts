@@ -79,6 +79,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
         genesis.gaps !== undefined || releases.clusterLevel >= levelOf(6),
     },
   },
+  services: { generation: 6, title: 'typed services', stored: {} },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
@@ -207,9 +208,19 @@ const gates: Readonly<Record<GatedName, Gate>> = {
         peer,
       ),
   },
+  services: {
+    isPassed: () => false,
+    earlier: 'runs an earlier version: upgrade all nodes first',
+    refused: servicesRefused,
+    unheard: ([peer = '']) =>
+      servicesRefused(
+        `"${peer}" may run an earlier version: start that node once, or remove it`,
+        peer,
+      ),
+  },
 };
 
-type GatedName = 'roster' | 'map' | 'sessions';
+type GatedName = 'roster' | 'map' | 'sessions' | 'services';
 
 interface Gate {
   /** Whether the cluster has committed the first use. */
@@ -239,7 +250,7 @@ interface GateOptions {
  * Refuses the first use of a feature unless every member is known to have it.
  *
  * @throws MEMBERSHIP_REFUSED for the roster; PARTITION_REFUSED, PARTITION_BUSY for the map;
- *   UPGRADE_NEEDED for sessions
+ *   UPGRADE_NEEDED for sessions and services
  */
 export function checkUpgraded(
   peers: Peers,
@@ -251,6 +262,8 @@ export function checkUpgraded(
   // The level must be stored with the first use. A lone node has heard none, and the member that
   // held it down may be removed.
   if (name === 'sessions' && peers.releases.clusterLevel === 0) reviewLevel(peers, 0);
+  if (name === 'services' && peers.releases.clusterLevel < levelOf(features.services.generation))
+    reviewLevel(peers, peers.releases.clusterLevel);
   const earlier = earlierMember(peers, name);
   if (earlier !== undefined) throw gate.refused(`"${earlier}" ${gate.earlier}`, earlier);
   if (upTo === 'earlierRelease') return;
@@ -305,6 +318,13 @@ function rosterRefused(reason: string): KommanderError {
 function sessionsRefused(reason: string, peer: NodeId): KommanderError {
   return new KommanderError(
     `sessions and tickets are not available, and nothing was written; ${reason}`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
+}
+
+function servicesRefused(reason: string, peer: NodeId): KommanderError {
+  return new KommanderError(
+    `typed services and named machines are not available, and nothing was written; ${reason}`,
     { code: 'UPGRADE_NEEDED', details: { peer } },
   );
 }

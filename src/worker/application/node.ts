@@ -7,6 +7,7 @@ import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-r
 import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
+import { machineKeys } from '../../node/services/routing/machine-keys.ts';
 import {
   type Owner,
   typedPartition,
@@ -19,9 +20,9 @@ import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
+import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import { aborted } from '../../node/shared/wait.ts';
-import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { Machine } from '../../typed/machine.ts';
@@ -38,7 +39,7 @@ import type { Thread } from './thread.ts';
 import type { View } from './view.ts';
 
 export interface Parts {
-  readonly nodeId: NodeId;
+  readonly settings: NodeSettings;
   readonly thread: Thread;
   readonly view: View;
   readonly machines: Machines;
@@ -48,7 +49,8 @@ export interface Parts {
 }
 
 export function nodeProxy(parts: Parts): KommanderNode {
-  const { nodeId, thread, view, machines, events, close } = parts;
+  const { nodeId } = parts.settings;
+  const { thread, view, machines, events, close } = parts;
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
     ((...given: Parameters<Methods[Name]>) => thread.call(name, given)) as ProxiedMethods[Name];
   const node: KommanderNode = {
@@ -91,7 +93,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     },
     partition: (id, machine) => typedPartition(owner, id, machine),
     route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
-      const route = routeOf(parts, checkedKey(key));
+      const route = routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting));
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
     }) as KommanderNode['route'],
     entries: (id, options) => feedFrom(thread, id, options),
@@ -139,6 +141,16 @@ export function nodeProxy(parts: Parts): KommanderNode {
     },
     isMerged: (id) => isMerged(view.map(), id),
     indexOf: (id) => machines.replica(id).index,
+    keysOf: (machine) =>
+      machineKeys(
+        {
+          settings: parts.settings,
+          map: () => view.map(),
+          machineOf: owner.machineOf,
+          routeAt: (hash) => routeAt(parts, hash),
+        },
+        machine,
+      ),
   };
   return node;
 }
@@ -174,18 +186,14 @@ function write<Name extends keyof WritingMethods>(
   return outcome.finally(() => thread.channel.unregister(steps));
 }
 
-function routeOf(parts: Parts, given: string | Uint8Array): Route {
+function routeAt(parts: Parts, hash: number): Route {
   const { thread, view, machines } = parts;
-  const key = typeof given === 'string' ? given : new Uint8Array(given);
-  let hash: number | undefined;
   return {
     get partitionId() {
-      const { ranges, keyRouting } = view.map();
-      hash ??= hashOfKey(key, keyRouting);
-      return partitionOfHash(ranges, hash);
+      return partitionOfHash(view.map().ranges, hash);
     },
     replicate: ((...rest: WriteArguments) =>
-      write(parts, 'replicateByKey', [key, ...rest])) as Route['replicate'],
+      write(parts, 'replicateByKey', [hash, ...rest])) as Route['replicate'],
     async read<Result>(
       reader: (id: PartitionId) => Result | Promise<Result>,
       options?: ReadOptions,
@@ -200,11 +208,11 @@ function routeOf(parts: Parts, given: string | Uint8Array): Route {
         await Promise.allSettled([attempt]);
       });
       await thread
-        .call('readByKey', [key, callbackId, options])
+        .call('readByKey', [hash, callbackId, options])
         .finally(() => thread.channel.unregister(callbackId));
       return attempt as Promise<Result>;
     },
-    query: (request, options) => thread.call('queryByKey', [key, request, options]),
+    query: (request, options) => thread.call('queryByKey', [hash, request, options]),
   };
 }
 

@@ -21,7 +21,7 @@ type Later = 'mapChanged' | 'duration';
 /** As `openNode`. */
 export async function openInWorker(options: NodeOptions): Promise<KommanderNode> {
   const settings = checkOptions({ ...options, worker: false });
-  const { nodeId, logger, clock } = settings;
+  const { logger, clock } = settings;
   const { discovery } = options;
   const events = eventHub(logger);
   for (const [name, listener] of Object.entries(settings.listeners))
@@ -74,7 +74,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     });
     return closing;
   };
-  return nodeProxy({ nodeId, thread, view, machines, events, telemetry, close });
+  return nodeProxy({ settings, thread, view, machines, events, telemetry, close });
 }
 
 async function closeThread(

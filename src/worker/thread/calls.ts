@@ -6,6 +6,7 @@ import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
+import { routeAt } from '../../node/services/routing/route.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { WriteTrace } from '../../node/shared/state/telemetry.ts';
@@ -68,22 +69,20 @@ function methodsOf(parts: Parts): Methods {
       withFreeing(parts, id, given, (first, second, third) =>
         node.replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third),
       ).then(sentCommit),
-    replicateByKey(key, ...given) {
-      const route = node.route(key);
+    replicateByKey(hash, ...given) {
+      const route = routeAt(host.services, hash);
       return withFreeing(parts, route.partitionId, given, (first, second, third) =>
         route.replicate(first as string, second as Uint8Array, third),
       ).then(sentCommit);
     },
     commit: (ticket, options) => node.commit(ticket, options).then(sentCommit),
     read: (rangeVersion, id, options) => node.read(fenced(id, rangeVersion), options),
-    readByKey: (key, reader, options) =>
-      node
-        .route(key)
-        .read(
-          (id) => channel.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
-          options,
-        ),
-    queryByKey: (key, request, options) => node.route(key).query(request, options),
+    readByKey: (hash, reader, options) =>
+      routeAt(host.services, hash).read(
+        (id) => channel.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
+        options,
+      ),
+    queryByKey: (hash, request, options) => routeAt(host.services, hash).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
       const onMove = (move: KeyMove): void => channel.tell(sink.put, move);
       return sendAll<FeedEntry>(

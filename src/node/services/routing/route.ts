@@ -39,7 +39,11 @@ export { hashOfKey };
 
 /** @throws INVALID_ARGUMENT */
 export function routeOf(services: Services, key: unknown): Route {
-  return new KeyRoute(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));
+  return routeAt(services, hashOfKey(checkedKey(key), services.cluster.map.keyRouting));
+}
+
+export function routeAt(services: Services, hash: number): Route {
+  return new KeyRoute(services, hash);
 }
 
 /**

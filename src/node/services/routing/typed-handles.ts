@@ -28,6 +28,7 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
+import type { MachineKeys } from './machine-keys.ts';
 
 /**
  * What a typed handle needs of its node. It gets no host, because the host may be in another
@@ -41,6 +42,8 @@ export interface Owner {
   readonly isMerged: (partitionId: PartitionId) => boolean;
   /** The index up to which that machine has all commands. */
   readonly indexOf: (partitionId: PartitionId) => LogIndex;
+  /** @throws INVALID_ARGUMENT this node was not given the machine */
+  readonly keysOf: (machine: object) => MachineKeys;
 }
 
 /** The untyped calls for a partition or a key. */

@@ -15,7 +15,8 @@ export type FeatureName =
   | 'reports'
   | 'loans'
   | 'fingerprints'
-  | 'gaps';
+  | 'gaps'
+  | 'services';
 
 /** A member that keeps the cluster from using a feature. */
 export interface FeatureObstacle {
