@@ -13,7 +13,7 @@ import { isCallable, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
 export interface Alignment extends Goal {
-  /** A reason to refuse or cancel the merge, if that is still possible. */
+  /** A reason to refuse or cancel the merge. */
   readonly obstacle: string | undefined;
 }
 

@@ -18,6 +18,7 @@ import { backgroundOperation, leadsSystem, type Operation, roundTripLimits } fro
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
+import { reportedVoters, supplySource } from './supplying.ts';
 
 /** Begins to drive the changes that this node does not drive yet. */
 export function driveChanges(control: Control): void {
@@ -71,7 +72,7 @@ async function runPhase(
   const { kind, phase, version, targetId } = change;
   if (phase === 'aligning') return (await tryAlign(operation, change)) ? 'advance' : 'cancel';
   if (phase === 'settling')
-    await awaitStored(operation, await votersOf(operation, targetId), {
+    await awaitStored(operation, await targetVoters(operation, change), {
       partitionId: targetId,
       version,
     });
@@ -87,22 +88,16 @@ async function sealAndMerge(
   isStuck: boolean,
 ): Promise<void> {
   const { version, sourceId, targetId } = change;
+  // The voters are found before the seal, because writes wait from the seal on.
+  const voters = await targetVoters(operation, change);
+  await makeStep(operation, { ...change, kind: 'seal' });
   try {
-    // The voters are found before the seal, because writes wait from the seal on.
-    const voters = await votersOf(operation, targetId);
-    await makeStep(operation, { ...change, kind: 'seal' });
     const holders = await awaitStored(operation, voters, { partitionId: sourceId, version });
     if (isStuck) await handOverTo(operation, targetId, holders);
     await makeStep(operation, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
-    // Replicas lack the source's state: the members may have been changed since they were aligned.
-    // If a replica with that state was lost after the merge was appended, no error says so: the
-    // entry just finds no quorum.
-    if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
-      await changePartitions(
-        { ...operation, limits: roundTripLimits(operation) },
-        await alignment(operation, change),
-      );
+    // No error says that an appended merge lacks a quorum with the source: it just takes too long.
+    await supplySource(operation.control, change, voters);
     throw error;
   }
 }
@@ -133,14 +128,18 @@ function makeStep(operation: Operation, request: RangeStep): Promise<void> {
   return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);
 }
 
-/** @throws PARTITION_BUSY the members are being changed */
-async function votersOf(
-  operation: Operation,
-  partitionId: PartitionId,
-): Promise<readonly NodeId[]> {
-  const partition = partitionOf(operation.control.replicas, partitionId);
-  const { voters, isJoint } = await findMembers(operation, partition);
-  if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
+/** @throws PARTITION_BUSY the members are being changed; as `findMembers` */
+async function targetVoters(operation: Operation, change: RangeChange): Promise<readonly NodeId[]> {
+  const { kind, targetId } = change;
+  const { control } = operation;
+  const target = partitionOf(control.replicas, targetId);
+  const { voters, isJoint } = await findMembers(operation, target).catch(async (error: unknown) => {
+    // A new leader names the members only after its first commit, which the merge may hold up.
+    if (kind === 'merge')
+      await supplySource(control, change, await reportedVoters(control, targetId));
+    throw error;
+  });
+  if (isJoint) throw partitionBusy(targetId, 'its members are being changed');
   return voters;
 }
 

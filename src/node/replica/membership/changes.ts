@@ -97,7 +97,7 @@ export function proposeMembershipChange(
 
 function requestRefusal(
   replicas: Replicas,
-  { raft }: Partition,
+  { raft, ranging }: Partition,
   { changes, plannedAtIndex }: MembershipRequest,
 ): string | undefined {
   if (plannedAtIndex !== undefined && raft.confIndex > plannedAtIndex)
@@ -114,10 +114,12 @@ function requestRefusal(
     const refusal = gains ? releaseRefusal(replicas.peers, nodeId) : undefined;
     if (refusal !== undefined) return refusal;
   }
-  const leaving = changes.find(
-    ({ kind, nodeId }) =>
-      kind !== 'remove' && memberNamed(replicas.cluster.roster, nodeId)?.phase === 'leaving',
-  );
+  // A node that leaves may need the sealed source of a merge: the target cannot remove the node
+  // before it has committed the merge.
+  const isSealed = ranging.applied.sealedFor !== undefined;
+  const leaving = changes
+    .filter(({ kind }) => kind === 'addVoter' || (kind === 'addLearner' && !isSealed))
+    .find(({ nodeId }) => memberNamed(replicas.cluster.roster, nodeId)?.phase === 'leaving');
   return leaving && `"${leaving.nodeId}" is being removed from the cluster`;
 }
 
