@@ -14,6 +14,7 @@ import {
   redisOptionTable,
 } from '../src/discovery/registry/options.ts';
 import { nodeOptionTable } from '../src/node/shared/options.ts';
+import { directoryOptionTable } from '../src/start/options.ts';
 import { transportOptionTable } from '../src/transport/shared/transport-options.ts';
 import { fail, root } from './bootstrap.mjs';
 import { tableOf, withTable } from './options-reference.ts';
@@ -35,6 +36,11 @@ interface ReferenceTable {
 
 const api = 'docs/reference/api.md';
 const referenceTables: readonly ReferenceTable[] = [
+  {
+    page: api,
+    source: 'src/start/options.ts',
+    sets: [{ table: directoryOptionTable, types: ['DirectoryOptions'] }],
+  },
   {
     page: api,
     source: 'src/node/shared/api/options.ts',

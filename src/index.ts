@@ -205,9 +205,10 @@ export {
   type Term,
   type TermRun,
 } from './raft/types.ts';
+export { openNode } from './start/open.ts';
+export type { StartOptions } from './start/options.ts';
 export { type LimitedObserver, limitRepeats } from './time/repeats.ts';
 export { systemClock } from './time/system-clock.ts';
 export { formatTimestamp, parseTimestamp, timestampWallMs } from './time/timestamp.ts';
 export type { CommandEntry, MachineDefinition } from './typed/definition.ts';
 export { defineMachine, type Machine } from './typed/machine.ts';
-export { openNode } from './worker/open.ts';

@@ -67,8 +67,9 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   typed: ['base', 'raft/types', 'ports', 'time'],
   node: ['base', 'raft', 'cluster', 'ports', 'time', 'typed'],
   worker: ['base', 'typed', 'raft/types', 'cluster', 'ports', 'time', 'node'],
+  start: ['base', 'ports', 'time', 'wal', 'transport', 'discovery', 'node', 'worker'],
   offline: ['base', 'typed', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
-  index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
+  index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'start'],
   recipes: ['index'],
   dashboard: ['index', 'server'],
   // The library only as users import it, and stores only through one file. The rest knows nothing

@@ -93,7 +93,7 @@ export async function openHost(
   }
 }
 
-/** For a node that gets all endpoints from the option `join` and the roster. */
+/** For a node that gets all endpoints from its options and the roster. */
 const noDiscovery: Discovery = { open: async () => {}, close: async () => {} };
 
 function reportJoined(host: Host): void {

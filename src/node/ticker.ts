@@ -3,7 +3,7 @@
 import type { Timer } from '../ports/clock.ts';
 import { tickBalance, tickGossip, tickMap, tickOwnEntry, tickTime } from './control/index.ts';
 import type { Host } from './host.ts';
-import { expireCalls } from './peers/index.ts';
+import { expireCalls, isConnected } from './peers/index.ts';
 import {
   askForSizes,
   checkVoters,
@@ -19,6 +19,8 @@ import { noteDuration, nowMs, renewSamplers } from './shared/index.ts';
 
 /** If the timer is late by this many ticks, waiting input is processed before the tick. */
 const lateTicks = 2;
+/** Election timeouts after which a cluster that has not formed is reported. */
+const formingElections = 5;
 
 /** Starts the timer, which runs until `host.stopTimer` is called. */
 export function startTimer(host: Host): void {
@@ -54,12 +56,18 @@ export function startTimer(host: Host): void {
   arm();
 }
 
+/** For a test that moves the clocks of all nodes ahead: this node has not been blocked. */
+export function excuseLateness(host: Host, ms: number): void {
+  host.node.timerDueMs += ms;
+}
+
 function tickAll(host: Host, latenessMs: number): void {
   host.node.tickCount += 1;
   noteDuration(host, 'timerDelay', latenessMs);
   renewSamplers(host);
   followProviders(host.services);
   tickTime(host.control);
+  reportMissingMembers(host);
   tickGossip(host.control);
   tickOwnEntry(host.control);
   tickMap(host.control);
@@ -75,4 +83,17 @@ function tickAll(host: Host, latenessMs: number): void {
   }
   sweepPartitions(host.replicas);
   tickHistory(host.services, latenessMs);
+}
+
+/**
+ * A majority is not enough to form a cluster: this tells an operator who started two of three nodes
+ * what is missing.
+ */
+function reportMissingMembers({ node, settings, cluster, peers, observe }: Host): void {
+  if (node.state !== 'forming' || node.tickCount !== formingElections * settings.electionTicks)
+    return;
+  const missing = cluster.roster.members
+    .map(({ nodeId }) => nodeId)
+    .filter((nodeId) => nodeId !== settings.nodeId && !isConnected(peers, nodeId));
+  observe({ level: 'warn', name: 'cluster-waits-for-first-members', fields: { missing } });
 }

@@ -1,7 +1,10 @@
-// What `kommander/testing` offers to users: a check of typed machines, contract suites for adapters
-// and state machines of their own, the simulator for whole services, a checker of linearizability,
-// and a clock that is moved by hand. The suites take any test runner that can name and run a test.
+// What `kommander/testing` offers to users: a cluster in memory, a check of typed machines,
+// contract suites for adapters and state machines of their own, the simulator for whole services, a
+// checker of linearizability, and a clock that is moved by hand. The suites take any test runner
+// that can name and run a test.
 
+export type { TestCluster, TestClusterOptions, TestNodeOptions } from './cluster/api.ts';
+export { testCluster } from './cluster/test-cluster.ts';
 export { clockContract } from './contracts/clock.ts';
 export { discoveryContract } from './contracts/discovery.ts';
 export type { ContractRunner } from './contracts/runner.ts';

@@ -37,6 +37,9 @@ function isTakingPart(replicas: Replicas, partition: Partition): boolean {
 export function registerPartition(replicas: Replicas, partition: Partition): void {
   replicas.partitions.set(partition.id, partition);
   watch(replicas, partition);
+  // A node that is alone and looks for no others has no leader to wait for.
+  if (replicas.cluster.roster.members.length === 1 && !replicas.settings.hasDiscovery)
+    skipElectionTimeout(partition.raft);
   if (!isCrowded(replicas)) return;
   // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of
   // timers.

@@ -180,9 +180,9 @@ test('a node id has 1 to 64 safe characters', () => {
 });
 
 test('adapters must be there', () => {
-  for (const name of ['wal', 'transport', 'discovery']) {
-    for (const bad of [undefined, null, 'rocksdb', 5]) expectRefusal({ [name]: bad }, name);
-  }
+  for (const name of ['wal', 'transport']) expectRefusal({ [name]: undefined }, name);
+  expectRefusal({ discovery: undefined, members: ['a', 'b'] }, 'discovery');
+  expectRefusal({ discovery: undefined, members: undefined, join: true }, 'discovery');
 });
 
 test('functions must be functions, and a clock a clock', () => {
@@ -251,9 +251,9 @@ test('a seed is a safe integer, and drawn when none is given', () => {
   assert.notEqual(checkOptions(options()).seed, checkOptions(options()).seed);
 });
 
-test('an adapter is there, and neither a promise of one nor another object', () => {
+test('an adapter is neither a promise of one nor another object', () => {
   for (const name of ['wal', 'transport', 'discovery']) {
-    for (const given of [undefined, null, 'memory', {}, Promise.resolve({ open() {} })]) {
+    for (const given of [null, 5, 'memory', {}, Promise.resolve({ open() {} })]) {
       expectRefusal({ [name]: given }, name);
     }
   }

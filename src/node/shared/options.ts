@@ -52,6 +52,7 @@ export interface NodeSettings
   readonly members: FirstMembers | undefined;
   /** Where to find a cluster besides discovery. Set only with `join` or `bootstrapExpect`. */
   readonly join: readonly Endpoint[] | undefined;
+  readonly hasDiscovery: boolean;
   /** Whether the cluster must have `partitions` partitions. If not, the node takes its number. */
   readonly requiresPartitions: boolean;
   /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
@@ -178,17 +179,21 @@ export function checkOptions(options: NodeOptions): NodeSettings {
   } = settingsOf(nodeOptionTable, options);
   const { nodeId, bootstrapExpect } = checked;
   const join = joinEndpointsOf(options, bootstrapExpect);
-  if (discovery === undefined && bootstrapExpect === 0 && !join?.length)
-    throw invalidOption('discovery', 'is missing: pass an adapter');
   if (worker) throw invalidOption('worker', 'works only with openNode, not in a simulation');
   const members = checked.members && checkMembers(checked.members);
   if (members !== undefined && !members.has(nodeId))
     throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  const lacksAddresses =
+    join?.length === 0 ||
+    [...(members ?? [])].some(([id, at]) => id !== nodeId && at === undefined);
+  if (discovery === undefined && bootstrapExpect === 0 && lacksAddresses)
+    throw invalidOption('discovery', 'is missing, and neither members nor join has addresses');
   const logger = guardedObserver(checked.logger);
   return {
     ...checked,
     members,
     join,
+    hasDiscovery: discovery !== undefined,
     labels: checked.labels.toSorted(),
     clock: guardedClock(checked.clock, logger),
     logger,

@@ -3,7 +3,6 @@
 // leadership over and closes everything.
 
 import { write } from 'node:fs';
-import { join } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { ownGeneration } from '../../base/release.ts';
 import {
@@ -39,8 +38,6 @@ const drainMsMax = 5_000;
 const closeMsMax = 20_000;
 /** Milliseconds for an unfinished start to end when the server has to stop. */
 const startMsMax = 2_000;
-/** Election timeouts after which a cluster that has not formed is reported. */
-const formingElections = 5;
 /** Milliseconds for the last lines of the log. */
 const flushMsMax = 500;
 const standardOutput = 1;
@@ -168,9 +165,7 @@ async function openService(
     sessionsMax: options.sessionsMax,
     holdGeneration: options.holdGeneration ?? ownGeneration,
     snapshotsFrom: options.snapshotsFrom,
-    ...(options.wal === 'memory'
-      ? {}
-      : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
+    ...(options.wal === 'memory' ? {} : { data: directoryOf(options) }),
   });
   return { node, machines, log, removed: removal.promise };
 }
@@ -208,7 +203,7 @@ export async function runServe(
   try {
     const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
-    if (isReady) announce({ ...options, isJson }, await opening, log.observer);
+    if (isReady) announce({ ...options, isJson }, await opening);
     const reason = await (isReady
       ? Promise.race([stopped, removalOf(await opening, isJson)])
       : stopped);
@@ -242,22 +237,9 @@ function endBroken(log: Log, error: unknown, origin: string): void {
 
 type AnnounceOptions = ServeOptions & { readonly isJson: boolean };
 
-function announce(options: AnnounceOptions, server: Server, observer: Observer): void {
+function announce(options: AnnounceOptions, server: Server): void {
   // The node runs whether or not the line can be written.
   write(standardOutput, readyText(options, server), () => {});
-  const electionMs = options.tickMs * options.electionTicks;
-  setTimeout(reportMissing, formingElections * electionMs, server.node, observer).unref();
-}
-
-/**
- * A majority is not enough to form a cluster: this tells an operator who started two of three nodes
- * what is missing.
- */
-function reportMissing(node: KommanderNode, observer: Observer): void {
-  const { state, roster } = node.status({ limit: 0 });
-  if (state !== 'forming') return;
-  const missing = roster.flatMap(({ nodeId, reachable }) => (reachable ? [] : [nodeId]));
-  observer({ level: 'warn', name: 'cluster-waits-for-first-members', fields: { missing } });
 }
 
 /**

@@ -74,9 +74,10 @@ export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[
 
 /** Where peers reach this node; undefined if only their discovery can tell. */
 export function ownEndpoint(control: Control): Endpoint | undefined {
-  const { advertise, join } = control.settings;
-  const endpoint =
-    advertise ?? (join === undefined ? listedEndpoint(control) : control.gossip.endpoint);
+  const { advertise, join, hasDiscovery } = control.settings;
+  const listed = join === undefined ? listedEndpoint(control) : undefined;
+  const isLeftToDiscovery = join === undefined && hasDiscovery;
+  const endpoint = advertise ?? listed ?? (isLeftToDiscovery ? undefined : control.gossip.endpoint);
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
 }
 

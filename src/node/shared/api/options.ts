@@ -80,8 +80,8 @@ export interface NodeOptions {
   /** The network; a new one for each `openNode`. */
   readonly transport: Transport;
   /**
-   * Finds the addresses of the nodes; a new one for each `openNode`. Default: required, except with
-   * endpoints in `join` or with `bootstrapExpect`.
+   * Finds the addresses of the nodes; a new one for each `openNode`. Default: none, if `members`
+   * or `join` has addresses.
    */
   readonly discovery?: Discovery;
   /** Creates the state machine of a partition (1 … n). Without it, only the log is replicated. */

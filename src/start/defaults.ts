@@ -1,0 +1,103 @@
+// What a node with a data directory gets without asking: its address, a durable log, gRPC, a log on
+// standard error, and the folders inside the directory, which `kommander serve` has too. Without an
+// id it is a cluster of one. An adapter is loaded only if the options do not replace it.
+
+import { join, resolve } from 'node:path';
+import { inspect } from 'node:util';
+import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
+import { invalidOption } from '../base/errors.ts';
+import { checkGiven, settingsOf } from '../base/option-table.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
+import { checkMembers, nodeOptionTable } from '../node/shared/options.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
+import { limitRepeats } from '../time/repeats.ts';
+import { directoryOptionTable, type StartOptions } from './options.ts';
+
+/** The id of a node that was given none. */
+const developmentId = 'local';
+
+/** @throws INVALID_OPTION */
+export async function withDefaults(given: StartOptions): Promise<NodeOptions> {
+  const { data, secret, security, ...options }: StartOptions = Object(given);
+  checkGiven({ ...directoryOptionTable, ...nodeOptionTable }, options);
+  settingsOf(directoryOptionTable, { data, secret, security });
+  const place = options.nodeId === undefined ? alone(options) : inCluster(options.nodeId, options);
+  const logger = options.logger ?? limitRepeats(standardErrorLog(place.nodeId));
+  // The process may change its working directory later.
+  const path = resolve(data);
+  return {
+    ...options,
+    ...place,
+    logger,
+    transport: await transportOf(given, place.listen),
+    wal: options.wal ?? (await import('../wal/durable.ts')).durableWal({ path, logger }),
+    evidenceDirectory: options.evidenceDirectory ?? join(path, 'evidence'),
+  };
+}
+
+type Place = Pick<NodeOptions, 'nodeId' | 'listen' | 'members'>;
+type Placing = Omit<StartOptions, 'data'>;
+
+/** A cluster of one. Its port may differ at every start, also after other nodes have joined. */
+function alone(options: Placing): Place {
+  for (const name of ['members', 'join', 'bootstrapExpect', 'discovery'] as const) {
+    if (options[name] === undefined) continue;
+    throw invalidOption('nodeId', `is missing: with ${name}, every node needs an id of its own`);
+  }
+  return {
+    nodeId: developmentId,
+    listen: options.listen ?? '127.0.0.1:0',
+    members: [developmentId],
+  };
+}
+
+/** A node with an id never forms a cluster of one merely because its list of members is missing. */
+function inCluster(nodeId: NodeId, options: Placing): Place {
+  const members = options.members ?? options.discovery?.fixedNodes;
+  const listed = members && checkMembers(members);
+  if (options.members !== undefined && !listed?.has(nodeId))
+    throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  const listen = options.listen ?? listed?.get(nodeId);
+  if (listen !== undefined) return { nodeId, listen };
+  throw invalidOption(
+    'listen',
+    `is missing, and members has no address for "${nodeId}": give one of them, or leave out nodeId for a single node`,
+  );
+}
+
+async function transportOf(options: StartOptions, listen: Endpoint): Promise<Transport> {
+  const { transport, secret } = options;
+  if (secret !== undefined && options.security !== undefined)
+    throw invalidOption('secret', 'is given and security too: leave one of them out');
+  const security =
+    secret === undefined ? options.security : { mode: 'shared-secret' as const, secrets: [secret] };
+  if (transport !== undefined) {
+    if (security === undefined) return transport;
+    throw invalidOption(
+      secret === undefined ? 'security' : 'secret',
+      'has no effect beside the option transport: give the transport its own option security',
+    );
+  }
+  const { host } = parseEndpoint(listen, { option: 'listen', portMin: 0 });
+  if (security === undefined && !isLoopbackHost(host)) {
+    throw invalidOption(
+      'secret',
+      `is missing, and other machines can reach ${listen}: give every node the same secret (openssl rand -base64 32), or set the option security to use TLS`,
+    );
+  }
+  const { grpcTransport } = await import('../transport/grpc.ts');
+  return grpcTransport(security && { security });
+}
+
+/** Writes warnings and errors, one per line, and the reason why a join keeps `openNode` waiting. */
+function standardErrorLog(nodeId: NodeId): Observer {
+  return ({ level, name, fields }) => {
+    if (level !== 'warn' && level !== 'error' && name !== 'join-waits') return;
+    const shown = Object.entries(fields).map(([field, value]) => {
+      const plain = value instanceof Error ? String(value) : value;
+      return `${field}=${inspect(plain, { breakLength: Number.POSITIVE_INFINITY, compact: true })}`;
+    });
+    console.error(['kommander', nodeId, level, name, ...shown].join(' '));
+  };
+}

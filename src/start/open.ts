@@ -1,0 +1,36 @@
+// The public `openNode`. It completes the options of a node that has `data`, and decides in which
+// thread the node runs. The folder `worker` is loaded only for the option `worker`.
+
+import { openNode as openInThisThread } from '../node/node.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
+import { withDefaults } from './defaults.ts';
+import type { StartOptions } from './options.ts';
+
+/**
+ * Opens a node that keeps everything in the directory `data`. Without `nodeId` it is a cluster of
+ * one, for development. With `nodeId` and `members` or `join`, it is one node of a cluster.
+ *
+ * Resolves once the node has read its store, applied the entries that were already committed, and
+ * started to listen. With `join` or `bootstrapExpect` and an empty store, it resolves once a
+ * cluster has admitted it.
+ *
+ * @throws INVALID_OPTION, WAL_LOCKED, WAL_CORRUPT, WAL_VERSION, DISK_FULL, MISSING_DEPENDENCY,
+ *   TRANSPORT_FAILED, APPLY_FAILED, NODE_REMOVED, THREAD_FAILED
+ * @throws JOIN_TIMEOUT, NODE_ID_TAKEN, NODE_WIPED, WRONG_CLUSTER, MEMBERSHIP_REFUSED,
+ *   NOT_AUTHENTICATED, PROTOCOL_VERSION it could not join
+ */
+export function openNode(options: StartOptions): Promise<KommanderNode>;
+/** Opens a node without `data`: the options name its id, its address and all its adapters. */
+export function openNode(options: NodeOptions): Promise<KommanderNode>;
+export async function openNode(given: StartOptions | NodeOptions): Promise<KommanderNode> {
+  const options = hasAdapters(given) ? given : await withDefaults(given);
+  if (options.worker !== true) return openInThisThread(options);
+  const { openInWorker } = await import('../worker/application/opening.ts');
+  return openInWorker(options);
+}
+
+function hasAdapters(options: StartOptions | NodeOptions): options is NodeOptions {
+  const given: object = Object(options);
+  return !('data' in given) && ('wal' in given || 'transport' in given);
+}

@@ -1,0 +1,41 @@
+// The options of a node that has a data directory: their public type, and the table of those that
+// `NodeOptions` lacks. `defaults.ts` turns them into `NodeOptions`.
+
+import { aPath, type OptionTable } from '../base/option-table.ts';
+import { isObject } from '../base/plain-object.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
+import type { SecurityOptions } from '../transport/security/security-options.ts';
+
+type Derived = 'nodeId' | 'listen' | 'wal' | 'transport';
+
+/** The options of `openNode` with a data directory. Every other option overrides its default. */
+export interface StartOptions
+  extends DirectoryOptions,
+    Omit<NodeOptions, Derived>,
+    Partial<Pick<NodeOptions, Derived>> {}
+
+export interface DirectoryOptions {
+  /**
+   * The directory of this node's log, snapshots and crash reports. It is created if it is missing,
+   * and one process can have it open at a time.
+   */
+  readonly data: string;
+  /**
+   * A text of at least 32 characters, the same on every node, with which nodes authenticate each
+   * other and sign their messages. It does not encrypt them. A node that other machines can reach
+   * needs `secret` or `security`.
+   */
+  readonly secret?: string | undefined;
+  /** Instead of `secret`: [TLS, or secrets that can be replaced](docs/operate/security.md). */
+  readonly security?: SecurityOptions | undefined;
+}
+
+export const directoryOptionTable: OptionTable<DirectoryOptions> = {
+  data: { ...aPath("the path of a directory, such as './data'"), isRequired: true },
+  secret: {
+    expected: 'a text of at least 32 characters',
+    accepts: (secret) => typeof secret === 'string' && secret.length >= 32,
+    isSecret: true,
+  },
+  security: { expected: 'an object with a mode', accepts: isObject, isSecret: true },
+};

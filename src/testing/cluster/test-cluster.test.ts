@@ -1,0 +1,91 @@
+// The cluster for users' tests: calls need no driving, and each accident has the effect it names.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
+import { defineMachine } from '../../typed/machine.ts';
+import { testCluster } from './test-cluster.ts';
+
+const counter = defineMachine({
+  initial: () => ({ total: 0 }),
+  apply: (state, amount: number) => (state.total += amount),
+});
+
+function add(node: KommanderNode, amount: number): Promise<number> {
+  return node.partition(1, counter).replicate(amount, { retry: true });
+}
+
+test('nodes keep their data through crashes and restarts, and new ones join', async () => {
+  await using cluster = await testCluster({ stateMachine: counter });
+  assert.equal(await add(cluster.node(), 5), 5);
+  const leader = await cluster.leaderOf();
+  await cluster.crash(leader);
+  assert.throws(() => cluster.node(leader), { code: 'INVALID_ARGUMENT' });
+  assert.notEqual(await cluster.leaderOf(), leader);
+  assert.equal(await add(cluster.node(), 1), 6);
+  for (const { nodeId } of cluster.nodes) await cluster.stop(nodeId);
+  for (const nodeId of cluster.nodeIds) await cluster.start(nodeId);
+  assert.equal(await add(await cluster.start('d'), 1), 7);
+});
+
+test('a restart replaces options, and the next one keeps them', async () => {
+  await using cluster = await testCluster({ nodes: 1 });
+  const events: string[] = [];
+  await cluster.restart('a', { stateMachine: counter, logger: ({ name }) => events.push(name) });
+  events.length = 0;
+  assert.equal(await add(await cluster.restart('a'), 2), 2);
+  assert.ok(events.length > 0);
+});
+
+test('an isolated leader commits nothing, and catches up once it is healed', async () => {
+  await using cluster = await testCluster({ stateMachine: counter });
+  const leader = await cluster.leaderOf();
+  cluster.isolate(leader);
+  const isolated = cluster.node(leader).partition(1, counter);
+  const failed = assert.rejects(isolated.replicate(100));
+  assert.equal(await add(cluster.node(), 1), 1);
+  await cluster.advance(10_000);
+  await failed;
+  cluster.heal();
+  await cluster.settle();
+  const applied = cluster.nodes.map((node) => node.status().partitions[1]?.lastApplied);
+  assert.equal(new Set(applied).size, 1);
+  assert.equal(await isolated.read(({ total }) => total), 1);
+});
+
+test('a day passes without a change of leader', async () => {
+  await using cluster = await testCluster({ stateMachine: counter });
+  const term = (): unknown => cluster.node().status().partitions[1]?.term;
+  const [termBefore, startMs] = [term(), cluster.timeMs];
+  await cluster.advance(86_400_000);
+  assert.equal(Math.round((cluster.timeMs - startMs) / 1_000), 86_400);
+  assert.equal(await add(cluster.node(), 1), 1);
+  assert.equal(term(), termBefore);
+});
+
+test('a steady load does not hold up time or elections', async () => {
+  await using cluster = await testCluster({ stateMachine: counter });
+  const leader = await cluster.leaderOf();
+  const writer = cluster.node(leader === 'a' ? 'b' : 'a');
+  const load = { isOver: false, count: 0 };
+  const writing = (async () => {
+    for (; !load.isOver; load.count++) await add(writer, 1);
+  })();
+  await cluster.crash(leader);
+  await cluster.advance(500);
+  load.isOver = true;
+  await writing;
+  assert.equal(await add(writer, 0), load.count);
+});
+
+test('mistakes and waits in vain end with an error', async () => {
+  await assert.rejects(testCluster({ nodes: 0 }), { details: { option: 'nodes' } });
+  await assert.rejects(testCluster({ worker: true } as object), { details: { option: 'worker' } });
+  await assert.rejects(testCluster({ tickMs: 0 }), { details: { option: 'tickMs' } });
+  await using cluster = await testCluster({ nodes: 2 });
+  await assert.rejects(cluster.start('a'), /"a" is not stopped/);
+  await assert.rejects(cluster.stop('x'), /the nodes are a, b/);
+  await assert.rejects(cluster.advance(-1), { code: 'INVALID_ARGUMENT' });
+  for (const nodeId of cluster.nodeIds) await cluster.stop(nodeId);
+  await assert.rejects(cluster.leaderOf(), { code: 'WAIT_TIMEOUT' });
+});

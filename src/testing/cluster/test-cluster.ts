@@ -1,0 +1,265 @@
+// A cluster for the tests of a service: real nodes in one process, which a test stops, restarts and
+// cuts off. Unlike in the simulator, the test decides what happens and when.
+
+import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
+import { settingsOf } from '../../base/option-table.ts';
+import type { Host } from '../../node/host.ts';
+import { nodeOf } from '../../node/node.ts';
+import { openHost } from '../../node/opening.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { excuseLateness } from '../../node/ticker.ts';
+import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { PartitionId, Wal } from '../../ports/wal.ts';
+import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
+import { memoryWal } from '../../wal/memory.ts';
+import {
+  ownOptions,
+  type TestCluster,
+  type TestClusterOptions,
+  type TestNodeOptions,
+} from './api.ts';
+import { type PacedTime, pacedTime } from './paced-time.ts';
+
+/** An election begins after 100 to 200 ms without a leader. */
+const quickElections = { tickMs: 10, electionTicks: 10 } as const;
+/** Milliseconds of the nodes' time after which a wait fails. */
+const waitMsMax = 60_000;
+/** Milliseconds at the beginning of an `advance` that are not skipped: enough for elections. */
+const unskippedMs = 1_000;
+
+/** The place of one node. Its log stays when the node stops. */
+interface Seat {
+  readonly endpoint: Endpoint;
+  readonly wal: Wal;
+  options: TestNodeOptions;
+  running: { readonly node: KommanderNode; readonly host: Host } | undefined;
+  /** The start or stop in progress. */
+  change: Promise<unknown> | undefined;
+  isIsolated: boolean;
+}
+
+interface Cluster {
+  readonly time: PacedTime;
+  readonly network: MemoryNetwork;
+  readonly options: TestNodeOptions;
+  readonly members: Record<NodeId, Endpoint>;
+  readonly seats: Map<NodeId, Seat>;
+  closing: Promise<void> | undefined;
+}
+
+/**
+ * Opens a cluster of three nodes in memory, and waits until every partition has a leader. It keeps
+ * the process alive until it is closed.
+ *
+ * @param options of every node, such as `machines`
+ * @throws what `openNode` throws
+ */
+export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  const { nodes, ...common } = options;
+  const table = { nodes: { min: 1, max: 26, byDefault: 3 } };
+  const { nodes: count } = settingsOf<{ nodes: number }>(table, { nodes });
+  const cluster: Cluster = {
+    time: pacedTime(),
+    network: memoryNetwork(),
+    options: { ...quickElections, ...common },
+    members: {},
+    seats: new Map(),
+    closing: undefined,
+  };
+  const nodeIds = 'abcdefghijklmnopqrstuvwxyz'.slice(0, count).split('');
+  for (const nodeId of nodeIds) cluster.members[nodeId] = addSeat(cluster, nodeId).endpoint;
+  const face = faceOf(cluster);
+  try {
+    await Promise.all(nodeIds.map((nodeId) => start(cluster, nodeId)));
+    await face.settle();
+  } catch (error) {
+    await face.close();
+    throw error;
+  }
+  return face;
+}
+
+function faceOf(cluster: Cluster): TestCluster {
+  const { seats, time, network } = cluster;
+  const close = (): Promise<void> => (cluster.closing ??= closeAll(cluster));
+  return {
+    get nodeIds() {
+      return [...seats.keys()];
+    },
+    get nodes() {
+      return [...seats.values()].flatMap(({ running }) => running?.node ?? []);
+    },
+    get timeMs() {
+      return time.clock.wallMs();
+    },
+    node(nodeId) {
+      const node =
+        nodeId === undefined ? connected(cluster)[0] : seatOf(cluster, nodeId).running?.node;
+      if (node !== undefined) return node;
+      const what =
+        nodeId === undefined ? 'no node runs and is connected' : `"${nodeId}" is stopped`;
+      throw invalidArgument('nodeId', what);
+    },
+    leaderOf: (partitionId = 1) =>
+      waitFor(cluster, `partition ${partitionId} has no leader`, () =>
+        agreedLeader(cluster, partitionId),
+      ),
+    start: (nodeId, options) => start(cluster, nodeId, options),
+    stop: (nodeId) => stop(cluster, nodeId, 'orderly'),
+    crash: (nodeId) => stop(cluster, nodeId, 'silently'),
+    async restart(nodeId, options) {
+      if (seatOf(cluster, nodeId).running !== undefined) await stop(cluster, nodeId, 'orderly');
+      return start(cluster, nodeId, options);
+    },
+    isolate(...nodeIds) {
+      for (const nodeId of nodeIds) {
+        seatOf(cluster, nodeId).isIsolated = true;
+        network.setNode(nodeId, 'cut');
+      }
+    },
+    heal() {
+      for (const seat of seats.values()) seat.isIsolated = false;
+      network.heal();
+    },
+    advance: (ms) => advance(cluster, ms),
+    async settle() {
+      await waitFor(cluster, 'the nodes have not applied the same entries', () =>
+        isSettled(cluster) ? true : undefined,
+      );
+    },
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+}
+
+function addSeat({ seats, options }: Cluster, nodeId: NodeId): Seat {
+  const seat = {
+    endpoint: `127.0.0.1:${seats.size + 1}`,
+    wal: memoryWal(),
+    options,
+    running: undefined,
+    change: undefined,
+    isIsolated: false,
+  };
+  seats.set(nodeId, seat);
+  return seat;
+}
+
+function seatOf({ seats }: Cluster, nodeId: NodeId): Seat {
+  const seat = seats.get(nodeId);
+  if (seat !== undefined) return seat;
+  const known = [...seats.keys()].join(', ');
+  throw invalidArgument('nodeId', `there is no node "${nodeId}"; the nodes are ${known}`);
+}
+
+async function start(
+  cluster: Cluster,
+  nodeId: NodeId,
+  own?: TestNodeOptions,
+): Promise<KommanderNode> {
+  const { members, seats, network, time } = cluster;
+  if (cluster.closing !== undefined)
+    throw new KommanderError('the test cluster is closed', { code: 'NODE_CLOSED' });
+  const seat = seats.get(nodeId) ?? addSeat(cluster, nodeId);
+  if (seat.running !== undefined || seat.change !== undefined)
+    throw invalidArgument('nodeId', `"${nodeId}" is not stopped`);
+  const options = { ...seat.options, ...own };
+  const taken = ownOptions.find((name) => name in options);
+  if (taken !== undefined) throw invalidOption(taken, 'is set by the test cluster; leave it out');
+  const others = [...seats.values()].filter((other) => other !== seat);
+  const place = Object.hasOwn(members, nodeId)
+    ? { members }
+    : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
+  const all = { ...place, ...options, nodeId, listen: seat.endpoint, wal: seat.wal };
+  const opening = openHost(
+    { ...all, transport: network.transport(), clock: time.clock } as NodeOptions,
+    nodeOf,
+  ).then((host) => {
+    seat.options = options;
+    seat.running = { node: nodeOf(host), host };
+    return seat.running.node;
+  });
+  return changing(seat, opening);
+}
+
+async function stop(cluster: Cluster, nodeId: NodeId, how: 'orderly' | 'silently'): Promise<void> {
+  const seat = seatOf(cluster, nodeId);
+  const { running } = seat;
+  if (running === undefined) throw invalidArgument('nodeId', `"${nodeId}" is stopped`);
+  seat.running = undefined;
+  // A node that closes while it is cut off answers its own callers, and tells its peers nothing.
+  if (how === 'silently') cluster.network.setNode(nodeId, 'cut');
+  const closed = changing(seat, running.node.close());
+  closed.catch(() => {});
+  while (seat.change !== undefined) await cluster.time.step();
+  if (!seat.isIsolated) cluster.network.setNode(nodeId, 'up');
+  await closed;
+}
+
+function changing<Result>(seat: Seat, change: Promise<Result>): Promise<Result> {
+  const done = change.finally(() => {
+    seat.change = undefined;
+  });
+  seat.change = done;
+  return done;
+}
+
+async function closeAll(cluster: Cluster): Promise<void> {
+  const seats = [...cluster.seats];
+  while (seats.some(([, seat]) => seat.change !== undefined)) await cluster.time.step();
+  const running = seats.filter(([, seat]) => seat.running !== undefined);
+  // A test that has failed may have left the nodes in any state, and its own error matters more.
+  await Promise.allSettled(running.map(([nodeId]) => stop(cluster, nodeId, 'orderly')));
+  cluster.time.stop();
+}
+
+async function advance({ time, seats }: Cluster, ms: number): Promise<void> {
+  if (!Number.isSafeInteger(ms) || ms < 0)
+    throw invalidArgument('ms', `ms is ${ms}; give a whole number of milliseconds, 0 or more`);
+  const now = (): number => time.clock.monotonicMs();
+  const endMs = now() + ms;
+  const runUntil = async (untilMs: number): Promise<void> => {
+    while (now() < untilMs) await time.step(untilMs - now());
+  };
+  await runUntil(Math.min(endMs, now() + unskippedMs));
+  const skippedMs = Math.max(0, endMs - now() - unskippedMs);
+  for (const { running } of seats.values()) if (running) excuseLateness(running.host, skippedMs);
+  time.skip(skippedMs);
+  await runUntil(endMs);
+}
+
+async function waitFor<Found>(
+  { time }: Cluster,
+  problem: string,
+  find: () => Found | undefined,
+): Promise<Found> {
+  for (let waitedMs = 0; waitedMs < waitMsMax; waitedMs += await time.step()) {
+    const found = find();
+    if (found !== undefined) return found;
+  }
+  throw new KommanderError(
+    `${problem} after ${waitMsMax} ms: does a majority of the nodes run, and is it connected?`,
+    { code: 'WAIT_TIMEOUT', details: { timeoutMs: waitMsMax } },
+  );
+}
+
+function connected({ seats }: Cluster): KommanderNode[] {
+  return [...seats.values()].flatMap(({ running, isIsolated }) =>
+    running === undefined || isIsolated || running.host.node.state === 'failed' ? [] : running.node,
+  );
+}
+
+function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | undefined {
+  const nodes = connected(cluster).filter((node) => node.partitionIds().includes(partitionId));
+  return nodes.find((node) => node.isLeader(partitionId))?.nodeId;
+}
+
+function isSettled(cluster: Cluster): boolean {
+  const replicas = connected(cluster).flatMap((node) => node.status().partitions);
+  return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
+    const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);
+    const leader = alive.find(({ role }) => role === 'leader');
+    return alive.every(({ lastApplied }) => lastApplied === leader?.lastIndex);
+  });
+}
