@@ -3,7 +3,7 @@
 // docs/internals/benchmarks.md explains the options and the method.
 //
 //   npm run bench -- cluster [--goals] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
-//     [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
+//     [--taught] [--round-trip MS] [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
 //     [--busy THREADS] [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
@@ -30,6 +30,7 @@ import { walEngines } from './support/node-requests.ts';
 import { entryOfRelease } from './support/other-release.ts';
 import { peerCandidate, peerNames } from './support/peers.ts';
 import { withStoreRoot } from './support/store-root.ts';
+import { taughtBytes } from './support/taught.ts';
 
 const { values } = parseArgs({
   options: {
@@ -39,6 +40,8 @@ const { values } = parseArgs({
     bytes: { type: 'string' },
     forward: { type: 'boolean' },
     read: { type: 'boolean' },
+    taught: { type: 'boolean' },
+    'round-trip': { type: 'string', default: '0' },
     cases: { type: 'string', default: '' },
     wal: { type: 'string', default: 'default' },
     leaders: { type: 'string', default: 'spread' },
@@ -68,11 +71,15 @@ async function main(root: string): Promise<void> {
     directory: join(root, 'stores'),
   };
   const busyCount = numberOf('busy', values.busy, { min: 0, max: 256 });
-  const machine = describeMachine(root) + (busyCount > 0 ? `, ${busyCount} busy threads` : '');
+  const machine =
+    describeMachine(root) +
+    (busyCount > 0 ? `, ${busyCount} busy threads` : '') +
+    (roundTripMs() > 0 ? `, round trips of ${roundTripMs()} ms` : '');
   occupyCores(busyCount);
   if (!values.json) console.log(`${machine}\n${headLine()}`);
   const outcomes: Outcome[] = [];
-  for (const group of Map.groupBy(cases, ({ partitions }) => partitions).values()) {
+  const clusterOf = ({ operation, partitions }: Case) => `${operation === 'taught'} ${partitions}`;
+  for (const group of Map.groupBy(cases, clusterOf).values()) {
     for await (const outcome of alternate(candidates, group, schedule)) {
       outcomes.push(outcome);
       if (!values.json) console.log(outcomeLines(outcome, values.histogram).join('\n'));
@@ -86,7 +93,10 @@ async function main(root: string): Promise<void> {
 function wantedCandidates(root: string): readonly Candidate[] {
   const [wal = 'default', ...otherWals] = new Set(choicesOf('wal', values.wal, walEngines));
   const placement = choiceOf('leaders', values.leaders, ['spread', 'one']);
-  const ours = { wal, placement, entry: compiledEntry(join(root, 'ours')) };
+  if (values.peer !== undefined && roundTripMs() > 0)
+    throw new UsageError('--round-trip cannot delay the nodes of a --peer: leave out one of them');
+  const entry = compiledEntry(join(root, 'ours'));
+  const ours = { wal, placement, entry, roundTripMs: roundTripMs() };
   const candidates = [libraryCandidate('Kommander', ours)];
   for (const other of otherWals) candidates.push(libraryCandidate(other, { ...ours, wal: other }));
   if (values.worker && wal === 'memory') throw new UsageError('--worker needs a durable --wal');
@@ -94,16 +104,21 @@ function wantedCandidates(root: string): readonly Candidate[] {
   if (values.snapshots)
     candidates.push(libraryCandidate('snapshots', { ...ours, hasSnapshots: true }));
   if (values.compare !== undefined) {
-    const entry = entryOfRelease(values.compare, join(root, 'other'));
-    candidates.push(libraryCandidate(basename(values.compare), { ...ours, entry }));
+    const theirs = { ...ours, entry: entryOfRelease(values.compare, join(root, 'other')) };
+    candidates.push(libraryCandidate(basename(values.compare), theirs));
   }
   if (values.peer === undefined) return candidates;
   const peers = values.peer === 'all' ? peerNames : choicesOf('peer', values.peer, peerNames);
   return [...candidates, ...peers.map((name) => peerCandidate(name, root))];
 }
 
+/** Above the maximum, the default timeouts elect no leader. */
+function roundTripMs(): number {
+  return numberOf('round-trip', values['round-trip'], { min: 0, max: 300 });
+}
+
 function wantedCases(): readonly Case[] {
-  const given = ['in-flight', 'partitions', 'bytes', 'forward', 'read'].find(
+  const given = ['in-flight', 'partitions', 'bytes', 'forward', 'read', 'taught'].find(
     (name) => name in values,
   );
   if (values.goals && given)
@@ -133,8 +148,11 @@ function combinedCases(): readonly Case[] {
       for (const caller of ['leader', 'follower'] as const)
         add({ operation: 'read', caller, bytes: 0 });
     }
-    if (values.read && !values.forward) continue;
     const caller = values.forward ? 'follower' : 'leader';
+    if (values.taught ?? !(values.read || values.bytes !== undefined))
+      add({ operation: 'taught', caller, bytes: taughtBytes });
+    const isOnlyOthers = values.taught || (values.read && !values.forward);
+    if (isOnlyOthers && values.bytes === undefined) continue;
     for (const bytes of lists.bytes) add({ operation: 'write', caller, bytes });
   }
   return cases;

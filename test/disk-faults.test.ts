@@ -7,12 +7,16 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { must } from '../src/base/assert.ts';
 import { isKommanderError } from '../src/base/errors.ts';
-import type { Wal } from '../src/ports/wal.ts';
+import { partitionWrite } from '../src/node/replica/storage/queue.ts';
+import type { PartitionWrite, Wal } from '../src/ports/wal.ts';
+import { EntryKind } from '../src/raft/types.ts';
 import {
   contentsOf,
   emptyModel,
   factsOf,
+  laidOut,
   lastIndexOf,
+  numbered,
   writeToModel,
 } from '../src/testing/contracts/wal/model.ts';
 import { nodeFiles } from '../src/wal/directory/node-files.ts';
@@ -180,6 +184,37 @@ for (const { wal, open } of greedyStores) {
     await store.close();
   });
 }
+
+test('segment: a store whose holes a full ext4 refuses loses nothing, and still stores votes', async (t) => {
+  const disk = smallDisk(t, 32, 'ext4');
+  if (disk === undefined) return;
+  const store = greedySegments(`${disk.path}/store`);
+  await store.open();
+  const bytes = new Uint8Array(100_000).fill(1, 0, 1_000);
+  let [lastIndex, term] = [0, 0];
+  const write = (part: Partial<PartitionWrite>): Promise<void> =>
+    store.write({ writes: [partitionWrite(1, part)], meta: new Map(), sync: true });
+  const append = async (count: number): Promise<void> => {
+    for (const end = lastIndex + count; lastIndex < end; lastIndex++) {
+      const entries = laidOut([{ kind: EntryKind.normal, bytes }]);
+      await write({ entries: numbered(entries, { index: lastIndex + 1, term: 1 }) });
+    }
+  };
+  for (let round = 1; round <= 3; round++) {
+    await append(25);
+    disk.fill(70_000 * round);
+    await assert.rejects(append(100), { code: 'DISK_FULL' });
+    await store.close();
+    assert.equal((await store.open()).partitions[0]?.lastIndex, lastIndex);
+    for (let count = 0; count < 100; count++)
+      await write({ hardState: { term: ++term, votedFor: 1, commitIndex: 0 } });
+    disk.makeRoom();
+  }
+  await store.close();
+  const [stored] = (await store.open()).partitions;
+  assert.deepEqual([stored?.lastIndex, stored?.hardState.term], [lastIndex, term]);
+  await store.close();
+});
 
 for (const { wal, reserveMebibytes } of engines) {
   if (reserveMebibytes === undefined) continue;

@@ -4,7 +4,8 @@
 import type { Latencies } from './latencies.ts';
 
 export interface Case {
-  readonly operation: 'write' | 'read';
+  /** A `write` gives bytes to a machine that only counts; `taught.ts` has the third kind. */
+  readonly operation: 'write' | 'read' | 'taught';
   /** Where the calls are made: at the leaders of the partitions, or at other nodes. */
   readonly caller: 'leader' | 'follower';
   /** Default 3. */
@@ -67,6 +68,6 @@ export interface Reading {
 
 /** What a case is called in filters and tables. */
 export function caseName({ operation, caller, partitions, bytes, inFlight }: Case): string {
-  const what = operation === 'write' ? `write/${bytes}B` : 'read';
+  const what = operation === 'write' ? `write/${bytes}B` : operation;
   return `${what}/${caller}/${partitions}p/${inFlight}`;
 }

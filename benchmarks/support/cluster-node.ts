@@ -37,6 +37,7 @@ import type {
 } from './node-requests.ts';
 import { OpenLoop } from './open-loop.ts';
 import { TableMachine, tableEntry } from './table-machine.ts';
+import { appliedPutCount, catchUpTaught, fillTaught, taughtCall, taughtMachine } from './taught.ts';
 
 /** Microseconds between two looks at what the processor does. */
 const profileMicros = 500;
@@ -81,6 +82,8 @@ answerParent<NodeRequests>({
   mark,
   latencies: () => record.takeLatencies(),
   fill: ({ entryCount }) => fill(entryCount),
+  catchUpTaught: () => catchUpTaught(opened()),
+  fillTaught: () => fillTaught(opened()),
   checkpoint: async () => (await opened().checkpoint(1, { timeoutMs: fillTimeoutMs })).index,
   async checkpointEach(partitionIds) {
     const checkpoints = partitionIds.map(async (partitionId) => {
@@ -108,6 +111,7 @@ function callOf({
   bytes,
   mayForward,
 }: LoadRequest): () => Promise<unknown> {
+  if (operation === 'taught') return taughtCall(opened(), partitionIds);
   const [caller, options] = [opened(), { forward: mayForward }];
   const data = randomFillSync(new Uint8Array(bytes));
   let at = 0;
@@ -145,12 +149,14 @@ async function open(request: OpenRequest): Promise<undefined> {
     nodeId,
     members,
     partitions,
-    listen: must(members[nodeId], 'a node is a member'),
+    listen: request.listen,
     wal: walOf(wal, path),
     // A worker makes its own transport, which cannot be watched.
     ...(request.hasWorker ? { worker: true, transport } : { transport: notebook.watch(transport) }),
     discovery: staticDiscovery(members),
-    stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : machine()),
+    stateMachine: request.isTaught
+      ? taughtMachine
+      : () => (tableBytes > 0 ? newTable(tableBytes) : machine()),
     snapshotsFrom,
     logger: noteEvent,
     listeners: {
@@ -210,7 +216,7 @@ function mark(): Mark {
     heapBytes: process.memoryUsage().heapUsed,
     wal: opened().status({ limit: 0 }).wal,
     completedCount: record.completedCount,
-    appliedCount: applied.entryCount,
+    appliedCount: applied.entryCount + appliedPutCount(),
     ...notebook.sentCounts,
     failures: Object.fromEntries(record.failures),
     warnings: Object.fromEntries(warnings),

@@ -8,6 +8,7 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
 import type { Endpoint, NodeId } from '../../src/index.ts';
+import { delayingLink } from './delaying-link.ts';
 import { type SecurityKind, securityOf, type TransportKind } from './network-choice.ts';
 import type { NodeRequests, ReplyMessage, RequestTable, WalEngine } from './node-requests.ts';
 
@@ -130,6 +131,10 @@ export interface ClusterOptions {
   readonly tableBytes?: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots?: boolean;
+  /** Whether the machines are those of `taught.ts`. */
+  readonly isTaught?: boolean;
+  /** What a delaying link adds between any two nodes; by default there is none. */
+  readonly roundTripMs?: number;
   /** The option `worker` of the nodes. */
   readonly hasWorker?: boolean;
   readonly snapshotsFrom?: 'leader' | 'followers';
@@ -168,7 +173,11 @@ export async function startCluster(options: ClusterOptions): Promise<Cluster> {
 
 async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const nodeIds = Array.from({ length: options.nodeCount ?? 3 }, (_, at) => (10 + at).toString(36));
-  const endpoints = await freeEndpoints(nodeIds.length);
+  const { roundTripMs = 0, isTaught = false } = options;
+  const listens = await freeEndpoints(nodeIds.length);
+  const delayed = roundTripMs > 0 ? listens : [];
+  const links = await Promise.all(delayed.map((listen) => delayingLink(listen, roundTripMs)));
+  const endpoints = listens.map((listen, at) => links[at]?.endpoint ?? listen);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
   const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
   const { snapshotsFrom = 'leader', transport = 'grpc', hasWorker = false } = options;
@@ -179,7 +188,8 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
     const path = join(directory, nodeId);
     const network = { transport, security: security(nodeId) };
     const request = { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network };
-    await node.ask('open', { ...request, hasSnapshots, hasWorker });
+    const listen = must(listens[nodeIds.indexOf(nodeId)], 'a node is a member');
+    await node.ask('open', { ...request, listen, hasSnapshots, isTaught, hasWorker });
   };
   const restart = (ended: NodeProcess, isYielding: boolean): NodeProcess => {
     const node = new NodeProcess(ended.nodeId, isYielding, options.entry);
@@ -188,10 +198,15 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   };
   const end = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.kill()));
+    for (const link of links) link[Symbol.dispose]();
   };
   try {
     await Promise.all(nodes.map(open));
     const leaders = await settleLeaders(nodes, options);
+    if (isTaught) {
+      await leaders[0]?.ask('fillTaught');
+      await Promise.all(nodes.map((node) => node.ask('catchUpTaught')));
+    }
     return { nodes, endpoints, leaders, restart, open, [Symbol.asyncDispose]: end };
   } catch (error) {
     await end();

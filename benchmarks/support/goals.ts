@@ -1,4 +1,4 @@
-// The nine cases by which the project's speed is judged, and their table. The goals are writes per
+// The cases by which the project's speed is judged, and their table. The goals are writes per
 // second on two quiet cores and a disk whose `fdatasync` takes 0.2 to 0.33 ms; on another machine
 // only the ratios mean something.
 
@@ -7,8 +7,11 @@ import type { Case } from './candidate.ts';
 import { comparisonsOf, doubtsOf, latenciesOf, medianOf, shown } from './cluster-report.ts';
 import { quantileMs } from './latencies.ts';
 import type { Round } from './round.ts';
+import { taughtBytes } from './taught.ts';
 
 export const goalCases: readonly (Case & { readonly goal: number })[] = [
+  { operation: 'taught' as const, inFlight: 64, partitions: 1, bytes: taughtBytes, goal: 37_000 },
+  { operation: 'taught' as const, inFlight: 512, partitions: 1, bytes: taughtBytes, goal: 85_000 },
   { inFlight: 1, partitions: 1, bytes: 16, goal: 1_600 },
   { inFlight: 64, partitions: 1, bytes: 16, goal: 60_000 },
   { inFlight: 512, partitions: 1, bytes: 16, goal: 250_000 },
@@ -33,7 +36,7 @@ export function goalTable(outcomes: readonly Outcome[]): string {
     };
     return [
       shown(asked.inFlight),
-      `${asked.partitions}, ${shown(asked.bytes)} B`,
+      `${asked.partitions}, ${asked.operation === 'taught' ? 'taught' : `${shown(asked.bytes)} B`}`,
       shown(goalCases.find((each) => each === asked)?.goal ?? Number.NaN),
       rateOf(ours),
       shown(quantileMs(latenciesOf(ours), 0.99)),

@@ -15,7 +15,7 @@ import {
 
 export type LibraryOptions = Pick<
   ClusterOptions,
-  'wal' | 'placement' | 'entry' | 'hasSnapshots' | 'hasWorker'
+  'wal' | 'placement' | 'entry' | 'hasSnapshots' | 'hasWorker' | 'roundTripMs'
 >;
 
 /** Leaders that are moved. Elections spread a larger number well enough. */
@@ -25,10 +25,11 @@ export function libraryCandidate(name: string, options: LibraryOptions): Candida
   return {
     name,
     canRun: () => true,
-    async start({ nodes, partitions, quietPartitions = 0 }, directory) {
+    async start({ operation, nodes, partitions, quietPartitions = 0 }, directory) {
       const cluster = await startCluster({
         ...options,
         nodeCount: nodes,
+        isTaught: operation === 'taught',
         partitions: partitions + quietPartitions,
         placedCount: Math.min(partitions, placedMax),
         directory,

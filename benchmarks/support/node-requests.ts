@@ -3,6 +3,7 @@
 
 import type { Endpoint, LogIndex, NodeId, PartitionId, WalStats } from '../../src/index.ts';
 import type { RateRequest } from './call-rate.ts';
+import type { Case } from './candidate.ts';
 import type { FrameNotes } from './frame-notes.ts';
 import type { Latencies } from './latencies.ts';
 import type { NetworkChoice } from './network-choice.ts';
@@ -15,6 +16,8 @@ export type WalEngine = (typeof walEngines)[number];
 export interface OpenRequest {
   readonly nodeId: NodeId;
   readonly members: Readonly<Record<NodeId, Endpoint>>;
+  /** Differs from the node's address in `members` if a delaying link stands before it. */
+  readonly listen: Endpoint;
   readonly partitions: number;
   readonly wal: WalEngine;
   /** Directory of the log store; not used by `memory`. */
@@ -26,6 +29,8 @@ export interface OpenRequest {
   readonly tableBytes: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots: boolean;
+  /** Whether the machines are those of `taught.ts`. */
+  readonly isTaught: boolean;
   readonly hasWorker: boolean;
   readonly snapshotsFrom: 'leader' | 'followers';
   readonly network: NetworkChoice;
@@ -33,7 +38,7 @@ export interface OpenRequest {
 
 /** A closed loop: as soon as a call is answered, the next one begins. */
 export interface LoadRequest {
-  readonly operation: 'write' | 'read';
+  readonly operation: Case['operation'];
   /** The calls go round these. */
   readonly partitionIds: readonly PartitionId[];
   /** Calls that are under way at any time. */
@@ -109,6 +114,8 @@ export interface NodeRequests {
   latencies: { readonly request: undefined; readonly reply: Latencies };
   /** Writes so many entries to the table of partition 1, as fast as it can. */
   fill: { readonly request: { readonly entryCount: number }; readonly reply: undefined };
+  catchUpTaught: { readonly request: undefined; readonly reply: undefined };
+  fillTaught: { readonly request: undefined; readonly reply: undefined };
   /** Makes a checkpoint of partition 1; the answer is its index. */
   checkpoint: { readonly request: undefined; readonly reply: LogIndex };
   /** Writes an entry to each of these partitions, and makes a checkpoint of it. */

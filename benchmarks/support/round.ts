@@ -72,7 +72,7 @@ export async function measureRound(
   await stopProfile?.();
   await cluster.stopLoad();
   const count = sum(growth([first, await cluster.readings()], 'completedCount'));
-  if (asked.operation === 'write') await awaitApplied(cluster, first, count);
+  if (asked.operation !== 'read') await awaitApplied(cluster, first, count);
   const traffic = takeTraffic();
   return {
     ...figuresOf(span),

@@ -34,6 +34,7 @@ import {
   simulatedFiles,
 } from '../testing/simulation/platform/simulated-files.ts';
 import type { Files } from './files/files.ts';
+import { reserveName } from './segment/names.ts';
 import { readTrailer, trailerBytes } from './segment/summary.ts';
 import { witnessOffset } from './segment/witness.ts';
 import { segmentWal } from './segment.ts';
@@ -207,6 +208,7 @@ describe('damage in segments', () => {
   test('a batch that is too long for the prepared file, on a full disk, leaves that file in place', async () => {
     const { files } = await written({ batchCount: 60, payloadBytesMax: 2_000 });
     const contents = upToSealed(files);
+    contents.delete(reserveName);
     const sealed = must([...contents.keys()].sort().at(-1), 'there is one');
     const behind = `${String(Number.parseInt(sealed, 10) + 1).padStart(10, '0')}.segment`;
     contents.set(behind, new Uint8Array(segmentBytes));
@@ -358,7 +360,8 @@ describe('the disk of a segment store', () => {
   test('is full: the cleaner does not use the space that a batch needs', async () => {
     const files = simulatedFiles(seededRandom(1));
     const disk = fullAtTimes('bytes');
-    const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(disk) });
+    const allocated = { ...files.attach(disk), allowsHoles: () => false };
+    const wal = segmentWal({ path: 'simulated', segmentBytes, files: allocated });
     await wal.open();
     const lastIndex = 2_000;
     // Most of the first segment stays needed, by a partition that lags.

@@ -3,7 +3,7 @@
 // then a test is skipped and says why, unless KOMMANDER_DISK_FAULTS=required asks for it to fail.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, type SpawnSyncReturns, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,9 +27,16 @@ export interface SmallDisk {
 }
 
 /** A file system of `mebibytes`, for the time of the test; undefined when the test is skipped. */
-export function smallDisk(t: TestContext, mebibytes: number): SmallDisk | undefined {
+export function smallDisk(
+  t: TestContext,
+  mebibytes: number,
+  type: 'tmpfs' | 'ext4' = 'tmpfs',
+): SmallDisk | undefined {
   const path = mkdtempSync(join(tmpdir(), 'kommander-disk-'));
-  const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', path]);
+  const mount =
+    type === 'ext4'
+      ? mountExt4(path, mebibytes)
+      : spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', path]);
   if (mount.status !== 0) rmSync(path, { recursive: true });
   const reason = mount.error?.message ?? String(mount.stderr).trim();
   const problem = mount.status === 0 ? undefined : `no file system can be mounted: ${reason}`;
@@ -47,6 +54,15 @@ export function smallDisk(t: TestContext, mebibytes: number): SmallDisk | undefi
     },
     makeRoom: () => rmSync(other),
   };
+}
+
+function mountExt4(path: string, mebibytes: number): SpawnSyncReturns<Buffer> {
+  const image = `${path}.image`;
+  const made = spawnSync('mkfs.ext4', ['-q', '-b', '4096', '-m', '0', image, `${mebibytes}m`]);
+  const mount = made.status === 0 ? spawnSync('mount', ['-o', 'loop', image, path]) : made;
+  // The loop device keeps the image until it is unmounted.
+  rmSync(image, { force: true });
+  return mount;
 }
 
 /** What `strace` does to the calls that sync a file, in all threads of a process. */

@@ -75,12 +75,15 @@ function filesIn(
 ): Omit<Files, 'claim' | 'release'> {
   const disk: Disk = { pace, buffers: [] };
   let canBeDirect: boolean | undefined;
+  const isDirectDisk = (): boolean => (canBeDirect ??= hasDirectWrites(path));
   async function names(): Promise<string[]> {
     const entries = await readdir(path, { withFileTypes: true });
     return entries.filter((entry) => entry.isFile()).map(({ name }) => name);
   }
   return {
     names,
+    // Others, such as NFS, may find the disk full only in a sync, whose failure is final.
+    allowsHoles: isDirectDisk,
     async list() {
       const found: FileEntry[] = [];
       for (const name of await names()) {
@@ -93,8 +96,7 @@ function filesIn(
     },
     async open(name, { create, isAppended = false }) {
       const flags = access | (create ? fs.constants.O_CREAT | fs.constants.O_EXCL : 0);
-      if (isAppended) canBeDirect ??= hasDirectWrites(path);
-      const isDirect = isAppended && canBeDirect === true;
+      const isDirect = isAppended && isDirectDisk();
       return openStoredFile(disk, join(path, name), { flags, isDirect });
     },
     rename: (from, to) => rename(join(path, from), join(path, to)),

@@ -49,6 +49,11 @@ export interface Files {
   secretNumber?(): number;
   /** How many bytes this process may still write. Absent if the disk cannot tell. */
   freeBytes?(): number;
+  /**
+   * Whether a write beyond the end of a file leaves a hole that reads as zeros, and a full disk
+   * refuses a write into a hole at once, not at the next sync. Absent means no.
+   */
+  allowsHoles?(): boolean;
   /** For how long syncs, writes and reads have blocked the event loop since `claim`. */
   blockedMs?(): number;
 }
@@ -64,6 +69,8 @@ export interface StoredFile {
   readonly byteLength: number;
   /** Whether the file was opened for writes that bypass the page cache. */
   readonly isDirect?: boolean;
+  /** Whether it had fewer blocks than its size needs when it was opened. Only a hint. */
+  readonly hasHoles?: boolean;
   /** Writes the parts one after another, starting at `position`. The file grows if necessary. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>;
   /** After this, earlier writes survive a power loss (`fdatasync`). */

@@ -20,6 +20,8 @@ const inlineBytesMax = 1_048_576;
 const inlineSyncBytesMax = 262_144;
 /** Longer reads run in the thread pool. */
 const inlineReadBytesMax = 16_384;
+/** The unit of `blocks` in the result of `stat`. */
+const statBlockBytes = 512;
 
 const fdatasync = promisify(fs.fdatasync);
 const writev = promisify(fs.writev);
@@ -71,13 +73,14 @@ export async function openStoredFile(
 ): Promise<StoredFile> {
   const handle = 'permission' in process ? await fs.promises.open(path, flags, 0o600) : undefined;
   const fd = handle?.fd ?? (await openFile(path, flags, 0o600));
-  const { size: byteLength } = fs.fstatSync(fd);
+  const { size: byteLength, blocks } = fs.fstatSync(fd);
   const unwritten = { inlineBytes: 0, unsyncedBytes: 0, isWritten: false };
   const direct = { isDirect, directFd: undefined, tail: undefined, directMs: undefined };
   const file: OpenFile = { ...disk, path, fd, handle, byteLength, ...unwritten, ...direct };
   return {
     byteLength,
     isDirect,
+    hasHoles: isDirect && blocks * statBlockBytes < byteLength,
     write: (parts, position) => write(file, parts, position),
     sync: () => sync(file),
     read: (range, buffer) => read(file, range, buffer),

@@ -8,6 +8,9 @@ export function segmentNumberOf(name: string): number | undefined {
 /** The file of a segment that is no longer needed, kept to be used again. */
 export const spareName = 'spare';
 
+/** A short, allocated file that becomes the next segment if a full disk refuses holes. */
+export const reserveName = 'spare.reserve';
+
 /** Number of the first segment of a new store. */
 export const firstNumber = 1;
 

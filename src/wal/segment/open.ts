@@ -11,8 +11,9 @@ import type { LogBase, PartitionId, UnreadableEnd } from '../../ports/wal.ts';
 import { corrupt, decoded, unlessMalformed } from '../engine/damage.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
 import { type FileEntry, type Files, readingAhead, type StoredFile } from '../files/files.ts';
+import { erase } from './holes.ts';
 import { finishMerge, type MergedPartition, mergeSegment, type SummedSegment } from './merge.ts';
-import { firstNumber, segmentName, segmentNumberOf, spareName } from './names.ts';
+import { firstNumber, reserveName, segmentName, segmentNumberOf, spareName } from './names.ts';
 import type { PlacedMetadata, SegmentPartition } from './places.ts';
 import { beginsRecord, type ChainEnd, leftoversIn, lostBatch, scanSegment } from './scan.ts';
 import {
@@ -40,6 +41,8 @@ export interface FoundStore {
   readonly prepared: { readonly number: number; readonly byteLength: number } | undefined;
   /** Size of the spare file, if there is one. */
   readonly spareBytes: number | undefined;
+  /** Size of the reserve file, if there is one. */
+  readonly reserveBytes: number | undefined;
   /** Ascending by id. */
   readonly partitions: readonly SegmentPartition[];
   readonly metadata: ReadonlyMap<string, PlacedMetadata>;
@@ -59,8 +62,10 @@ export async function findStore(files: Files): Promise<FoundStore> {
   const bases = await readBases(files, [...partitions.values()]);
   const found = Array.from(partitions, ([id, partition]) => finishMerge(partition, bases.get(id)));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
-  const spareBytes = entries.find(({ name }) => name === spareName)?.byteLength;
-  return { segments, prepared: empty, spareBytes, partitions: found, metadata, torn };
+  const [spareBytes, reserveBytes] = [spareName, reserveName].map(
+    (wanted) => entries.find(({ name }) => name === wanted)?.byteLength,
+  );
+  return { segments, prepared: empty, spareBytes, reserveBytes, partitions: found, metadata, torn };
 }
 
 interface ListedSegment {
@@ -196,8 +201,6 @@ async function damageAt(files: Files, { segment, offset }: Break): Promise<Error
   return lostBatch(bytes, { number, name, offset });
 }
 
-const zerosBytesMax = 1_048_576;
-
 /** The remains of a torn write, which was never acknowledged. */
 interface Remains {
   readonly name: string;
@@ -207,8 +210,7 @@ interface Remains {
 
 function overwriteWithZeros(files: Files, { name, from, end }: Remains): Promise<void> {
   return withFile(files, name, async (file) => {
-    for (let at = from; at < end; at += zerosBytesMax)
-      await file.write([new Uint8Array(Math.min(zerosBytesMax, end - at))], at);
+    await erase(file, from, end);
     await file.sync();
   });
 }

@@ -1,4 +1,4 @@
-// The files of a segment store: the reserve for a full disk, and files that are used again.
+// The files of a segment store: the reserve for a full disk, files that are used again, and holes.
 
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { PartitionWrite, WalBatch } from '../../ports/wal.ts';
@@ -15,7 +16,9 @@ import {
   type FileStep,
   simulatedFiles,
 } from '../../testing/simulation/platform/simulated-files.ts';
+import type { Files } from '../files/files.ts';
 import { segmentWal } from '../segment.ts';
+import { reserveName } from './names.ts';
 import { readSegmentStore } from './reader.ts';
 import { encodeBatchRecords, StreamKind } from './record.ts';
 import { freeBytesMin } from './room.ts';
@@ -42,7 +45,7 @@ function voting(term: number): WalBatch {
   return batchOf({ hardState: { term, votedFor: 1, commitIndex: 0 } });
 }
 
-async function openOnCountingDisk() {
+async function openOnCountingDisk(seed = 1) {
   const disk = {
     isDead: false,
     isFull: false,
@@ -56,7 +59,7 @@ async function openOnCountingDisk() {
     },
     async after() {},
   };
-  const files = simulatedFiles(seededRandom(1));
+  const files = simulatedFiles(seededRandom(seed));
   const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(disk) });
   await wal.open();
   const write = async (batch: WalBatch): Promise<void> => {
@@ -94,7 +97,7 @@ test('a log that is compacted every four segments needs no new files, and a long
   assert.equal(disk.grownBytes, grownBytes);
   await cycle(16);
   for (let term = 1; term < 20; term++) await write(voting(term));
-  assert.ok(files.contents().size <= 8, `${files.contents().size} files`);
+  assert.ok(files.contents().size <= 9, `${files.contents().size} files`);
   await wal.close();
 });
 
@@ -137,7 +140,8 @@ test('a store on a full disk gives back the files that it no longer needs', asyn
   const { disk, files, wal: first } = await openOnCountingDisk();
   await first.close();
   let diskBytes = Number.POSITIVE_INFINITY;
-  const usedBytes = (): number => files.contents().size * segmentBytes;
+  const usedBytes = (): number =>
+    [...files.contents().values()].reduce((sum, bytes) => sum + bytes.byteLength, 0);
   const limited = { ...files.attach(disk), freeBytes: () => diskBytes - usedBytes() };
   const wal = segmentWal({ path: 'simulated', segmentBytes, files: limited });
   await wal.open();
@@ -165,4 +169,94 @@ test('a store on a full disk gives back the files that it no longer needs', asyn
     [37, 1],
   );
   await wal.close();
+});
+
+const long = new Uint8Array(7_800).fill(1);
+const endingInZeros = new Uint8Array(12_000).fill(1, 0, 100);
+
+test('long batches are written once, and short ones after them go into allocated blocks', async () => {
+  const { disk, files, wal: first } = await openOnCountingDisk();
+  await first.close();
+  const attached = files.attach(disk);
+  let writtenBytes = 0;
+  const open: Files['open'] = async (name, options) => {
+    const file = await attached.open(name, options);
+    const write: typeof file.write = (parts, position) => {
+      for (const part of parts) writtenBytes += part.byteLength;
+      return file.write(parts, position);
+    };
+    return { ...file, write };
+  };
+  const wal = segmentWal({
+    path: 'simulated',
+    segmentBytes: 2 ** 21,
+    files: { ...attached, open },
+  });
+  await wal.open();
+  let index = 0;
+  const write = async (count: number, byteLength: number): Promise<number> => {
+    let allocatingCount = 0;
+    for (let i = 0; i < count; i++) {
+      const { grownBytes } = disk;
+      await wal.write(appending(++index, new Uint8Array(byteLength)));
+      await setImmediate();
+      if (disk.grownBytes > grownBytes) allocatingCount += 1;
+    }
+    return allocatingCount;
+  };
+  await write(40, 65_536);
+  writtenBytes = 0;
+  await write(100, 65_536);
+  assert.ok(writtenBytes < 1.02 * 100 * 65_536, `${writtenBytes} bytes`);
+  await write(30, 2_000);
+  // Without zeros ahead of them, every other batch would need a new block.
+  assert.ok((await write(100, 2_000)) < 10);
+  await wal.close();
+});
+
+test('a batch that a full disk refuses in a hole is not stored, and votes still are', async () => {
+  // The disk fills at every place of a segment, and keeps different parts of the refused write.
+  for (let count = 9; count < 26; count++) {
+    const { disk, files, wal, write } = await openOnCountingDisk(count);
+    for (let index = 1; index <= count; index++) await write(appending(index, long));
+    disk.isFull = true;
+    let lastIndex = count;
+    const fill = async (): Promise<void> => {
+      // Only the beginning of this batch differs from a hole.
+      for (; lastIndex < 100; lastIndex++) await write(appending(lastIndex + 1, endingInZeros));
+    };
+    await assert.rejects(fill(), { code: 'DISK_FULL' });
+    const image = simulatedFiles(seededRandom(1));
+    image.restore(files.contents());
+    const copy = segmentWal({ path: 'copy', segmentBytes, files: image.attach(disk) });
+    const cuts: unknown[] = [];
+    const { partitions } = await copy.open({ cut: (end) => cuts.push(end), damaged() {} });
+    assert.deepEqual([partitions[0]?.lastIndex, cuts], [lastIndex, []]);
+    await wal.close();
+    await wal.open();
+    for (let term = 1; term < 50; term++) await write(voting(term));
+    disk.isFull = false;
+    await write(appending(lastIndex + 1, long));
+    await wal.close();
+    const [stored] = (await wal.open()).partitions;
+    assert.deepEqual([stored?.lastIndex, stored?.hardState.term], [lastIndex + 1, 49]);
+    assert.ok(files.contents().has(reserveName), 'the reserve is made again');
+    await wal.close();
+  }
+});
+
+test('damage to the last batch is found, although a full disk refused the mark of the close', async () => {
+  const { disk, files, wal, write } = await openOnCountingDisk();
+  for (let index = 1; index <= 9; index++) await write(appending(index, long));
+  const name = '0000000002.segment';
+  const usedBytes = (): number =>
+    must(files.contents().get(name), 'it is written').subarray(0, 32_768).lastIndexOf(1) + 1;
+  // The last batch ends with its block.
+  const overheadBytes = usedBytes() - long.byteLength;
+  await write(appending(10, long.subarray(0, 12_288 - 8 - usedBytes() - overheadBytes)));
+  disk.isFull = true;
+  await wal.close();
+  assert.ok(usedBytes() > 12_288 - 40 && usedBytes() <= 12_288, `${usedBytes()} bytes`);
+  files.flipBit({ name, offset: 12_000, bit: 1 });
+  await assert.rejects(wal.open(), { code: 'WAL_CORRUPT' });
 });

@@ -1,13 +1,15 @@
 // Makes room in a segment store: prepares the next file, seals the last one, and retires the
-// oldest. Files are allocated before records go into them, and some allocated space is kept for
-// what a node needs to start and vote on a full disk (`reserve.ts`).
+// oldest. Files are allocated before records go into them, unless batches are long (`holes.ts`).
+// Some allocated space is kept for what a node needs to start and vote on a full disk
+// (`reserve.ts`): the end of the last segment, and a file of its own in case that end is a hole.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { noRoom } from '../engine/reserve.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
-import { isOutOfSpace } from '../files/files.ts';
-import { segmentName, spareName } from './names.ts';
+import { isOutOfSpace, type StoredFile } from '../files/files.ts';
+import { allocateEnds, isHoleRefused, wantsHoles } from './holes.ts';
+import { reserveName, segmentName, spareName } from './names.ts';
 import { recordBytes, StreamKind, type StreamRecord } from './record.ts';
 import {
   closeFile,
@@ -100,9 +102,17 @@ export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
   if (need.roomBytes <= leftBytesOf(store)) return prepare(store, segmentBytes);
   const last = store.segments.at(-1);
   const fresh = emptySummary();
-  const neededBytes = need.roomBytes + footerBytesLikely(fresh) + reserveBytesOf(store);
+  const neededBytes = need.roomBytes + footerBytesLikely(fresh);
   const usualBytes = last === undefined ? Math.min(segmentBytes, firstBytesMax) : segmentBytes;
-  await prepare(store, Math.max(usualBytes, neededBytes));
+  try {
+    await prepare(store, Math.max(usualBytes, neededBytes + reserveBytesOf(store)));
+  } catch (error) {
+    // After a crash, the reserve file may have the next segment's name already.
+    const shortBytes = store.prepared?.byteLength ?? store.reserveBytes ?? 0;
+    const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
+    if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;
+    await prepare(store, shortBytes, nameReserve);
+  }
   if (last !== undefined && !store.isSealed) await seal(store, last);
   const next = must(store.prepared, 'it was prepared');
   next.summary = fresh;
@@ -110,7 +120,9 @@ export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
   store.segments.push(next);
   store.totalBytes += next.byteLength;
   store.isSealed = false;
+  store.isExhausted = false;
   store.endOffset = 0;
+  store.filledOffset = 0;
   store.witness = { unprovenBatch: undefined, isWritten: false };
 }
 
@@ -121,7 +133,7 @@ function reserveBytesOf({ segmentBytes }: SegmentStore): number {
 /** The space for more records in the last segment. */
 function leftBytesOf(store: SegmentStore): number {
   const last = store.segments.at(-1);
-  if (last === undefined || store.isSealed) return 0;
+  if (last === undefined || store.isSealed || store.isExhausted) return 0;
   const summary = must(last.summary, 'the current segment has a summary');
   return last.byteLength - store.endOffset - footerBytesLikely(summary);
 }
@@ -141,7 +153,11 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
 }
 
 /** @throws DISK_FULL */
-async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
+async function prepare(
+  store: SegmentStore,
+  byteLength: number,
+  giveName = nameNext,
+): Promise<void> {
   if (store.preparing !== undefined) await store.preparing.catch(() => {});
   // A second file with the same number could replace the first one after records were written to
   // it.
@@ -150,7 +166,7 @@ async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
   if (prepared !== undefined && prepared.byteLength >= byteLength) return;
   const preparing = changeDirectory(store, async () => {
     try {
-      await nameNext(store, byteLength);
+      await giveName(store, byteLength);
     } catch (cause) {
       throw isOutOfSpace(cause) ? diskFull(store, byteLength, cause) : cause;
     }
@@ -163,13 +179,21 @@ async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
   await store.preparing;
 }
 
+async function nameReserve(store: SegmentStore): Promise<void> {
+  await store.files.rename(reserveName, segmentName(nextNumber(store)));
+  store.reserveBytes = undefined;
+}
+
 /**
  * Gives the name of the next segment to a file of the right size. Can be repeated after a failure.
  */
 async function nameNext(store: SegmentStore, byteLength: number): Promise<void> {
   const { files, prepared } = store;
+  // The first segment has no holes. Any other may have some, even one that is reused.
+  const mayHaveHoles = store.segments.length > 0 && files.allowsHoles?.() === true;
+  if (mayHaveHoles && store.reserveBytes === undefined) await makeReserve(store);
   const isRecycled = byteLength === store.segmentBytes && store.hasSpare;
-  if (!isRecycled) await fillDraft(store, byteLength);
+  if (!isRecycled) await makeDraft(store, byteLength, wantsHoles(store));
   if (prepared !== undefined) {
     store.prepared = undefined;
     await closeFile(store, prepared);
@@ -179,20 +203,26 @@ async function nameNext(store: SegmentStore, byteLength: number): Promise<void> 
   if (isRecycled) store.hasSpare = false;
 }
 
-/** Fills the file with zeros to allocate its blocks. So only this step can find the disk full. */
-async function fillDraft(store: SegmentStore, byteLength: number): Promise<void> {
+async function makeReserve(store: SegmentStore): Promise<void> {
+  // On a full disk, only the spare file can give the space.
+  await store.files.remove(spareName);
+  store.hasSpare = false;
+  const byteLength = reserveBytesOf(store);
+  await makeDraft(store, byteLength, false);
+  await store.files.rename(draftName, reserveName);
+  store.reserveBytes = byteLength;
+}
+
+async function makeDraft(
+  store: SegmentStore,
+  byteLength: number,
+  hasHoles: boolean,
+): Promise<void> {
   await store.files.remove(draftName);
   try {
     const file = await store.files.open(draftName, { create: true, isAppended: true });
     try {
-      const isShort = file.isDirect !== true && store.batchBytes < zerosBytesMin;
-      const pieceBytes = isShort ? zerosBytesMin : zerosBytesMax;
-      zeros ??= new Uint8Array(zerosBytesMax);
-      for (let at = 0; at < byteLength; at += pieceBytes) {
-        const end = Math.min(at + pieceBytes, byteLength);
-        await file.write([zeros.subarray(0, end - at)], at);
-        if (end % zerosBytesMax === 0 || end === byteLength) await file.sync();
-      }
+      await (hasHoles ? allocateEnds(file, byteLength) : fill(store, file, byteLength));
     } finally {
       await file.close();
     }
@@ -201,6 +231,18 @@ async function fillDraft(store: SegmentStore, byteLength: number): Promise<void>
     // beginning.
     await store.files.remove(draftName).catch(() => {});
     throw cause;
+  }
+}
+
+/** Fills the file with zeros to allocate its blocks. So no batch in it can find the disk full. */
+async function fill(store: SegmentStore, file: StoredFile, byteLength: number): Promise<void> {
+  const isShort = file.isDirect !== true && store.batchBytes < zerosBytesMin;
+  const pieceBytes = isShort ? zerosBytesMin : zerosBytesMax;
+  zeros ??= new Uint8Array(zerosBytesMax);
+  for (let at = 0; at < byteLength; at += pieceBytes) {
+    const end = Math.min(at + pieceBytes, byteLength);
+    await file.write([zeros.subarray(0, end - at)], at);
+    if (end % zerosBytesMax === 0 || end === byteLength) await file.sync();
   }
 }
 
@@ -227,8 +269,13 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
   const { body, trailer } = encodeFooter(summary, place);
   // The footer only makes `open` faster. Without a footer, `open` reads the records.
-  const hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
-  if (hasFooter) await file.write([body], offset);
+  let hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
+  try {
+    if (hasFooter) await file.write([body], offset);
+  } catch (error) {
+    if (!isHoleRefused(store, error)) throw error;
+    hasFooter = false;
+  }
   if (store.witness.isWritten)
     await removeWitness(file, hasFooter ? offset + body.byteLength : offset);
   if (!hasFooter) return;

@@ -50,8 +50,14 @@ export interface SegmentStore {
   liveBytes: number;
   /** Whether there is a spare file of `segmentBytes`. */
   hasSpare: boolean;
+  /** The size of the reserve file, if there is one. */
+  reserveBytes: number | undefined;
   /** Where the next record begins in the last segment. */
   endOffset: number;
+  /** If the last segment has holes: the end of the zeros that were written ahead of its records. */
+  filledOffset: number;
+  /** Whether the last segment takes no more batches, because a full disk has refused its holes. */
+  isExhausted: boolean;
   /** The average size of recent batches. */
   batchBytes: number;
   /**
@@ -92,6 +98,9 @@ export function newStore(
     liveBytes: 0,
     hasSpare: found.spareBytes === options.segmentBytes,
     endOffset: last?.endOffset ?? 0,
+    reserveBytes: found.reserveBytes,
+    filledOffset: 0,
+    isExhausted: false,
     batchBytes: 0,
     staging: new Uint8Array(options.segmentBytes >>> 4),
     lastCrc: last?.lastCrc ?? 0,

@@ -2,7 +2,7 @@
 // ready, in one write. The index in memory changes only after that write. This code runs for every
 // partition of every batch, so it avoids spreads and small buffers.
 
-import { must } from '../../base/assert.ts';
+import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { encodeRuns, readRunHeader } from '../../ports/run.ts';
 import type { PartitionId, PartitionWrite, StoredPartition, WalBatch } from '../../ports/wal.ts';
@@ -17,13 +17,16 @@ import { isEssential } from '../engine/reserve.ts';
 import { removeFrom, removeThrough, replaceRun } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { dropsLog, emptyPartition, partitionIn } from '../engine/stored-partition.ts';
+import type { StoredFile } from '../files/files.ts';
 import { type Cleaner, clean, noteMoved, planMoves } from './cleaner.ts';
+import { erase, fillAhead, isHoleRefused } from './holes.ts';
 import { addPlacedRun } from './places.ts';
 import {
   encodeBatchRecords,
   metadataRecord,
   recordBytes,
   StreamKind,
+  type StreamPlace,
   type StreamRecord,
 } from './record.ts';
 import { checkFreeSpace, hasRoom, makeRoom, type Need, needOf, prepareAhead } from './room.ts';
@@ -38,6 +41,8 @@ import {
 } from './store.ts';
 import { noteRecord, noteRun } from './summary.ts';
 import { needsWitness, writeWitness } from './witness.ts';
+
+const closedRecord = { kind: StreamKind.closed, partitionId: 0, body: new Uint8Array(0) };
 
 export interface OpenStore {
   readonly segments: SegmentStore;
@@ -67,7 +72,7 @@ async function cleanAlone({ segments: store, cleaner, events }: OpenStore): Prom
   const moves = planMoves(store, cleaner, Number.POSITIVE_INFINITY);
   const isMoving = moves.records.length > 0;
   if (isMoving && !hasRoom(store, needOf(moves.records, moves.isLast))) return;
-  if (isMoving) await appendRecords(store, moves.records);
+  if (isMoving && (await appendRecords(store, moves.records)) === undefined) return;
   noteMoved(store, cleaner, moves);
   if (store.syncedBatch < store.lastBatch) await syncLast(store);
   clean(store, cleaner, events);
@@ -80,7 +85,9 @@ async function writeWithMoves(
 ): Promise<number | undefined> {
   const own = recordsOf(store, batch, after);
   let byteLength: number | undefined;
-  if (own.length > 0) {
+  // A segment that refuses the batch has holes, and no new file has any until one takes it. So the
+  // loop ends after the last segment, the prepared one and the spare.
+  while (own.length > 0 && byteLength === undefined) {
     const need = needOf(own, isEssential(batch));
     if (!need.mayUseReserve) checkFreeSpace(store, need.byteLength);
     const moves = planMoves(store, cleaner, need.byteLength);
@@ -90,6 +97,7 @@ async function writeWithMoves(
       all === own || (await tryMakeRoom(store, needOf(all, moves.isLast && need.mayUseReserve)));
     if (!hasRoom(store, need)) await makeRoom(store, need);
     byteLength = await appendRecords(store, isMoving ? all : own);
+    if (byteLength === undefined) continue;
     if (isMoving) noteMoved(store, cleaner, moves);
     noteStored(store, after);
     prepareAhead(store, events);
@@ -111,9 +119,7 @@ export async function endInOrder(store: SegmentStore): Promise<void> {
   if (segment === undefined) return;
   if (store.syncedBatch < store.lastBatch) await syncLast(store);
   if (store.isSealed || store.endOffset + recordBytes(0) > segment.byteLength) return;
-  await appendRecords(store, [
-    { kind: StreamKind.closed, partitionId: 0, body: new Uint8Array(0) },
-  ]);
+  await appendRecords(store, [closedRecord]);
   await syncLast(store);
 }
 
@@ -184,18 +190,29 @@ async function tryMakeRoom(store: SegmentStore, need: Need): Promise<boolean> {
   }
 }
 
-/** Writes records as the next batch. There must be space for them. @returns their size */
+/**
+ * Writes records as the next batch. The last segment must have room for them.
+ * @returns their size; undefined if the disk had no blocks for them, and nothing is stored
+ */
 async function appendRecords(
   store: SegmentStore,
   records: readonly StreamRecord[],
-): Promise<number> {
+): Promise<number | undefined> {
   const segment = must(store.segments.at(-1), 'there is room in a segment');
   const { endOffset, lastCrc, lastBatch, syncedBatch } = store;
   const place = { segmentNumber: segment.number, batchNumber: lastBatch + 1, syncedBatch };
   const encoded = encodeBatchRecords(records, place, lastCrc, store.staging);
   const file = await fileOf(store, segment);
-  await file.write(encoded.parts, endOffset);
   const end = endOffset + encoded.byteLength;
+  try {
+    const filling = fillAhead(store, file, end);
+    if (filling !== undefined) await filling;
+    await file.write(encoded.parts, endOffset);
+  } catch (error) {
+    if (!isHoleRefused(store, error)) throw error;
+    await takeBack(store, file, { place, end });
+    return undefined;
+  }
   if (needsWitness(store.witness, place, { from: endOffset, end }))
     await writeWitness(file, place, end);
   store.endOffset = end;
@@ -209,6 +226,27 @@ async function appendRecords(
     else noteWritten(store, record, { segment, offset });
   }
   return encoded.byteLength;
+}
+
+/**
+ * Removes for good what a refused write has left before `end`. It could pass for the whole batch,
+ * if the missing part consists of zeros.
+ */
+async function takeBack(
+  store: SegmentStore,
+  file: StoredFile,
+  { place, end }: { readonly place: StreamPlace; readonly end: number },
+): Promise<void> {
+  const isFirst = store.endOffset === 0 && !store.isExhausted;
+  store.isExhausted = true;
+  await erase(file, store.endOffset, end);
+  // The witness gives the proof of earlier syncs that the batch would have given.
+  await writeWitness(file, place, store.endOffset);
+  store.witness.isWritten = true;
+  await syncLast(store);
+  // Only the last segment may be without records. The first block of a file is never a hole.
+  if (isFirst) await appendRecords(store, [closedRecord]);
+  assert(store.endOffset > 0, 'a segment has room for its first record');
 }
 
 /** Where the body of a record is. */

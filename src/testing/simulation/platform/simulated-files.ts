@@ -1,9 +1,11 @@
 // The files of one simulated disk. They outlive processes. Synced data stays. A power loss keeps
-// any of the unsynced sectors, and a prefix of the unsynced changes to the directory.
+// any of the unsynced sectors, and a prefix of the unsynced changes to the directory. A write that
+// is refused in a hole may have stored its beginning.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
+import { blockBytes } from '../../../wal/files/direct-writes.ts';
 import type { Files, StoredFile } from '../../../wal/files/files.ts';
 import { nameError } from '../../../wal/files/memory-files.ts';
 import { joined } from '../../snapshot-bytes.ts';
@@ -43,6 +45,8 @@ interface SimulatedFile {
   unsynced: { readonly position: number; readonly bytes: Uint8Array }[];
   /** The number of synced writes. */
   syncedCount: number;
+  /** The numbers of the blocks that a write has skipped, and none has reached since. */
+  readonly holes: Set<number>;
 }
 
 type Names = Map<string, SimulatedFile>;
@@ -79,6 +83,7 @@ export function simulatedFiles(
       async release() {
         if (holder === owner) holder = undefined;
       },
+      allowsHoles: () => true,
       async list() {
         await owner.before('read', 0);
         return [...names].map(([name, { content }]) => ({ name, byteLength: content.byteLength }));
@@ -91,7 +96,7 @@ export function simulatedFiles(
           names.set(name, file);
           changed();
         }
-        return openFile(file, owner);
+        return openFile(file, owner, random);
       },
       async rename(from, to) {
         await owner.before('names', 0);
@@ -164,20 +169,28 @@ export function imageOf(files: SimulatedFiles): () => void {
 }
 
 function newFile(): SimulatedFile {
-  return { content: new Uint8Array(0), synced: new Uint8Array(0), unsynced: [], syncedCount: 0 };
+  const empty = { content: new Uint8Array(0), synced: new Uint8Array(0) };
+  return { ...empty, unsynced: [], syncedCount: 0, holes: new Set() };
 }
 
-function openFile(file: SimulatedFile, owner: FilesOwner): StoredFile {
+function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): StoredFile {
   return {
     byteLength: file.content.byteLength,
+    hasHoles: file.holes.size > 0,
     async write(parts, position) {
       const bytes = joined(parts);
-      await owner.before(
-        'write',
-        Math.max(0, position + bytes.byteLength - file.content.byteLength),
-      );
-      file.content = written(file.content, position, bytes);
-      file.unsynced.push({ position, bytes });
+      const end = position + bytes.byteLength;
+      const holes = blocksOf(position, end).filter((block) => file.holes.has(block));
+      const addedBytes = Math.max(0, end - Math.max(position, file.content.byteLength));
+      try {
+        await owner.before('write', addedBytes + holes.length * blockBytes);
+      } catch (error) {
+        const refused = holes.length > 0 ? (holes[random.below(holes.length)] as number) : 0;
+        if (refused * blockBytes > position)
+          store(file, position, bytes.subarray(0, refused * blockBytes - position));
+        throw error;
+      }
+      store(file, position, bytes);
       await owner.after('write');
     },
     async sync() {
@@ -198,6 +211,21 @@ function openFile(file: SimulatedFile, owner: FilesOwner): StoredFile {
     },
     async close() {},
   };
+}
+
+function store(file: SimulatedFile, position: number, bytes: Uint8Array): void {
+  const firstFree = Math.ceil(file.content.byteLength / blockBytes) * blockBytes;
+  for (const block of blocksOf(firstFree, position)) file.holes.add(block);
+  for (const block of blocksOf(position, position + bytes.byteLength)) file.holes.delete(block);
+  file.content = written(file.content, position, bytes);
+  file.unsynced.push({ position, bytes });
+}
+
+/** The numbers of the blocks that hold the bytes `from … end - 1`. */
+function blocksOf(from: number, end: number): number[] {
+  const first = Math.floor(from / blockBytes);
+  const length = end > from ? Math.ceil(end / blockBytes) - first : 0;
+  return Array.from({ length }, (_, at) => first + at);
 }
 
 /** Keeps none, all, or a random choice of the sectors that were written since the last sync. */

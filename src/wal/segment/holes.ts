@@ -1,0 +1,80 @@
+// Segments with holes. A file that is filled with zeros first has quick syncs, because they change
+// no metadata of the file system, but every byte is written twice. For long batches the bytes cost
+// more than the sync, so their files are left unallocated. Holes read as zeros, so readers see no
+// difference. A write into a hole can find the disk full, and is then taken back.
+
+import { blockBytes, blockEnd, blockStart } from '../files/direct-writes.ts';
+import { isOutOfSpace, type StoredFile } from '../files/files.ts';
+import type { SegmentStore } from './store.ts';
+import { witnessOffset } from './witness.ts';
+
+/** Batches are long from this average size on; in small segments, from a 128th of one. */
+const longBytesMax = 131_072;
+/** What is read at a time in order to erase it. */
+const erasedBytesMax = 1_048_576;
+
+function longBytesOf({ segmentBytes }: SegmentStore): number {
+  return Math.min(segmentBytes >>> 7, longBytesMax);
+}
+
+/** Whether the next file should have holes. */
+export function wantsHoles(store: SegmentStore): boolean {
+  if (store.isExhausted || store.files.allowsHoles?.() !== true) return false;
+  return store.batchBytes >= longBytesOf(store);
+}
+
+/**
+ * Gives a new file its size, and allocates only what must be writable on a full disk: the block of
+ * the first record, and those of the witness and the trailer.
+ */
+export async function allocateEnds(file: StoredFile, byteLength: number): Promise<void> {
+  const offset = witnessOffset(byteLength);
+  await file.write([new Uint8Array(blockBytes)], 0);
+  await file.write([new Uint8Array(byteLength - offset)], offset);
+  await file.sync();
+}
+
+/**
+ * If batches have become short in a file with holes, writes zeros after the batch that ends at
+ * `end`. So one sync allocates the blocks of many batches.
+ */
+export function fillAhead(
+  store: SegmentStore,
+  file: StoredFile,
+  end: number,
+): Promise<void> | undefined {
+  if (file.hasHoles !== true || store.isExhausted || end <= store.filledOffset) return undefined;
+  const longBytes = longBytesOf(store);
+  if (4 * Math.max(store.batchBytes, end - store.endOffset) >= longBytes) return undefined;
+  const from = blockEnd(end);
+  store.filledOffset = Math.min(blockEnd(from + 2 * longBytes), witnessOffset(file.byteLength));
+  if (from >= store.filledOffset) return undefined;
+  return file.write([new Uint8Array(store.filledOffset - from)], from);
+}
+
+/** Whether a write failed only because the disk had no block for a hole. */
+export function isHoleRefused({ files }: SegmentStore, error: unknown): boolean {
+  return isOutOfSpace(error) && files.allowsHoles?.() === true;
+}
+
+/**
+ * Makes the bytes `from … end - 1` zeros, without a sync. It needs no free space, because it skips
+ * the blocks that are zeros already, and so all holes.
+ */
+export async function erase(file: StoredFile, from: number, end: number): Promise<void> {
+  for (let position = from; position < end; ) {
+    const pieceEnd = Math.min(blockStart(position) + erasedBytesMax, end);
+    const bytes = await file.read({ position, byteLength: pieceEnd - position });
+    let usedFrom = position;
+    for (let at = position; at < pieceEnd; ) {
+      const next = Math.min(blockStart(at) + blockBytes, pieceEnd);
+      const isUsed = bytes.subarray(at - position, next - position).some((byte) => byte !== 0);
+      const usedEnd = isUsed ? next : at;
+      if ((!isUsed || next === pieceEnd) && usedEnd > usedFrom)
+        await file.write([new Uint8Array(usedEnd - usedFrom)], usedFrom);
+      if (!isUsed) usedFrom = next;
+      at = next;
+    }
+    position = pieceEnd;
+  }
+}
