@@ -10,7 +10,13 @@ import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
-import { defineMachine, type KommanderNode, type NodeOptions, openNode } from '../src/index.ts';
+import {
+  defineMachine,
+  type KommanderNode,
+  type NodeOptions,
+  openNode,
+  type StateMachine,
+} from '../src/index.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
@@ -51,7 +57,7 @@ const map = defineMachine({
   apply: (state, put: Put) => state.set(put.key, put.value).size,
 });
 
-function counter(): ReturnType<Extract<NodeOptions['stateMachine'], () => unknown>> {
+function counter(): StateMachine {
   let count = 0;
   return {
     apply: (entries) => entries.map(() => ++count),

@@ -5,9 +5,6 @@
 //   npm run build && node examples/counter.ts
 
 import { defineMachine, openNode } from 'kommander';
-import { staticDiscovery } from 'kommander/discovery/static';
-import { grpcTransport } from 'kommander/transport/grpc';
-import { durableWal } from 'kommander/wal';
 
 const counter = defineMachine({
   initial: () => ({ total: 0 }),
@@ -19,18 +16,11 @@ const counter = defineMachine({
 
 const members = { a: '127.0.0.1:8121', b: '127.0.0.1:8122', c: '127.0.0.1:8123' };
 
-function openMember([nodeId, listen]: [string, string]) {
-  return openNode({
-    nodeId,
-    listen,
-    wal: durableWal({ path: `.kommander/counter/${nodeId}` }),
-    transport: grpcTransport(),
-    discovery: staticDiscovery(members),
-    stateMachine: counter,
-  });
-}
-
-const nodes = await Promise.all(Object.entries(members).map(openMember));
+const nodes = await Promise.all(
+  Object.keys(members).map((nodeId) =>
+    openNode({ data: `.kommander/counter/${nodeId}`, nodeId, members, stateMachine: counter }),
+  ),
+);
 try {
   // Any node will do: a follower forwards the write to the leader.
   for (const node of nodes) {

@@ -1,15 +1,12 @@
-// All recipes together, on three nodes. The leader hands out jobs, every node works on them, a lock
-// guards the printer, and a watcher sees the results.
+// All recipes together, on three nodes in memory. The leader hands out jobs, every node works on
+// them, a lock guards the printer, and a watcher sees the results.
 //
 //   npm run build && node examples/workers.ts
 
-import { isKommanderError, openNode } from 'kommander';
-import { staticDiscovery } from 'kommander/discovery/static';
+import { isKommanderError, type KommanderNode } from 'kommander';
 import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
-import { grpcTransport } from 'kommander/transport/grpc';
-import { memoryWal } from 'kommander/wal/memory';
+import { testCluster } from 'kommander/testing';
 
-const members = { a: '127.0.0.1:8131', b: '127.0.0.1:8132', c: '127.0.0.1:8133' };
 const customers = ['ada', 'bert', 'cleo'];
 
 async function work(recipes: Recipes): Promise<never> {
@@ -27,15 +24,7 @@ async function work(recipes: Recipes): Promise<never> {
   }
 }
 
-async function serve([nodeId, listen]: [string, string]) {
-  const node = await openNode({
-    nodeId,
-    listen,
-    wal: memoryWal(),
-    transport: grpcTransport(),
-    discovery: staticDiscovery(members),
-    stateMachine: recipeMachine,
-  });
+async function serve(node: KommanderNode): Promise<Recipes> {
   const recipes = openRecipes(node);
   recipes.leaderTask('billing', async ({ signal }) => {
     // With the key, a new leader does not push the same job again.
@@ -48,10 +37,11 @@ async function serve([nodeId, listen]: [string, string]) {
   const billed = new Set<string>();
   for await (const { key } of recipes.map('billed').watch())
     if (billed.add(key).size === customers.length) break;
-  return { node, recipes };
+  return recipes;
 }
 
-const services = await Promise.all(Object.entries(members).map(serve));
+const cluster = await testCluster({ stateMachine: recipeMachine });
+const services = await Promise.all(cluster.nodes.map(serve));
 console.log('every node has seen all invoices');
-await Promise.all(services.map(({ recipes }) => recipes.close()));
-await Promise.all(services.map(({ node }) => node.close()));
+await Promise.all(services.map((recipes) => recipes.close()));
+await cluster.close();
