@@ -21,20 +21,30 @@ function anyCount(source: string): number {
 test('no public type is any', () => {
   assert.equal(anyCount('/** any */ export type Loose = Map<"any", any>;'), 1);
   const { exports } = JSON.parse(read('package.json')) as { exports: Record<string, string> };
-  const declarationOf = (...parts: string[]) =>
-    path.posix.join(...parts).replace(/\.[jt]s$/, '.d.ts');
-  const files = new Set(
-    Object.values(exports)
-      .filter((file) => file.endsWith('.js'))
-      .map((file) => declarationOf(file)),
-  );
-  for (const file of files) {
-    for (const [, target = ''] of read(file).matchAll(/(?:from |import\()["'](\.[^"']+)/g))
-      files.add(declarationOf(file, '..', target));
-  }
+  const files = declarationsOf(Object.values(exports).filter((file) => file.endsWith('.js')));
   assert.ok(files.has('dist/node/shared/api/typed.d.ts'), 'imports are followed');
   assert.deepEqual(
     [...files].filter((file) => /\bany\b/.test(read(file)) && anyCount(read(file)) > 0),
     [],
   );
 });
+
+test('the types of the main entry need no other package, not even those of Node.js', () => {
+  const foreign = /(?:from |import\()["'](?!\.)/;
+  assert.deepEqual(
+    [...declarationsOf(['./dist/index.js'])].filter((file) => foreign.test(read(file))),
+    [],
+  );
+});
+
+/** The declaration files of these modules, and all that they import. */
+function declarationsOf(modules: readonly string[]): Set<string> {
+  const declarationOf = (...parts: string[]) =>
+    path.posix.join(...parts).replace(/\.[jt]s$/, '.d.ts');
+  const files = new Set(modules.map((file) => declarationOf(file)));
+  for (const file of files) {
+    for (const [, target = ''] of read(file).matchAll(/(?:from |import\()["'](\.[^"']+)/g))
+      files.add(declarationOf(file, '..', target));
+  }
+  return files;
+}

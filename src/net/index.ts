@@ -2,6 +2,7 @@
 // change, and HTTP routes with their bodies, limits and answers. Nothing here knows Raft or a
 // cluster. Other folders import only this file.
 
+export type { TlsFiles } from '../ports/tls-files.ts';
 export {
   type Answer,
   type AnswerHeaders,
@@ -45,5 +46,4 @@ export { openRouter, type Router, type RouteTable } from './http/router.ts';
 export { listenAt } from './listen-at.ts';
 export { belongsTo } from './tls/certificate-owner.ts';
 export { certificatesIn, loadTlsContents } from './tls/contents.ts';
-export type { TlsFiles } from './tls/files.ts';
 export { openTlsMaterial, type TlsMaterial } from './tls/material.ts';

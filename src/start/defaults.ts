@@ -7,6 +7,7 @@ import { inspect } from 'node:util';
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
 import { checkGiven, settingsOf } from '../base/option-table.ts';
+import { isError } from '../base/thrown.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { checkMembers, nodeOptionTable } from '../node/shared/options.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -95,7 +96,7 @@ function standardErrorLog(nodeId: NodeId): Observer {
   return ({ level, name, fields }) => {
     if (level !== 'warn' && level !== 'error' && name !== 'join-waits') return;
     const shown = Object.entries(fields).map(([field, value]) => {
-      const plain = value instanceof Error ? String(value) : value;
+      const plain = isError(value) ? String(value) : value;
       return `${field}=${inspect(plain, { breakLength: Number.POSITIVE_INFINITY, compact: true })}`;
     });
     console.error(['kommander', nodeId, level, name, ...shown].join(' '));

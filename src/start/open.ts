@@ -5,7 +5,7 @@ import { openNode as openInThisThread } from '../node/node.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { withDefaults } from './defaults.ts';
-import type { StartOptions } from './options.ts';
+import type { DirectoryOptions, StartOptions } from './options.ts';
 
 /**
  * Opens a node that keeps everything in the directory `data`. Without `nodeId` it is a cluster of
@@ -21,8 +21,11 @@ import type { StartOptions } from './options.ts';
  *   NOT_AUTHENTICATED, PROTOCOL_VERSION it could not join
  */
 export function openNode(options: StartOptions): Promise<KommanderNode>;
-/** Opens a node without `data`: the options name its id, its address and all its adapters. */
-export function openNode(options: NodeOptions): Promise<KommanderNode>;
+/**
+ * Opens a node whose options name its id, its address and its adapters. It needs no `data`, but the
+ * type allows it: the compiler reports only the last overload, and should not blame `data` there.
+ */
+export function openNode(options: NodeOptions & Partial<DirectoryOptions>): Promise<KommanderNode>;
 export async function openNode(given: StartOptions | NodeOptions): Promise<KommanderNode> {
   const options = hasAdapters(given) ? given : await withDefaults(given);
   if (options.worker !== true) return openInThisThread(options);

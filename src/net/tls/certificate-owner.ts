@@ -2,8 +2,8 @@
 // if keys are pinned.
 
 import { createHash, type X509Certificate } from 'node:crypto';
+import type { TlsFiles } from '../../ports/tls-files.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { TlsFiles } from './files.ts';
 
 /** Names shown per certificate; one may have thousands. */
 const shownNamesMax = 8;

@@ -5,9 +5,9 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
-import { isSystemError } from '../../base/thrown.ts';
+import { isError, isSystemError } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
-import type { TlsFiles } from './files.ts';
+import type { TlsFiles } from '../../ports/tls-files.ts';
 
 /** Only TLS 1.3. */
 export const tlsVersions = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' } as const;
@@ -146,11 +146,7 @@ function checkDates(path: string, certificate: X509Certificate, nowMs: number): 
 
 /** What `node:crypto` throws for invalid keys and certificates. */
 function isOpenSslError(error: unknown): error is Error {
-  return (
-    error instanceof Error &&
-    'code' in error &&
-    /^ERR_(?:OSSL|SSL|CRYPTO)_/.test(String(error.code))
-  );
+  return isError(error) && 'code' in error && /^ERR_(?:OSSL|SSL|CRYPTO)_/.test(String(error.code));
 }
 
 function invalid(option: FileOption, why: string, cause?: unknown): KommanderError {

@@ -29,11 +29,11 @@ import {
 } from 'node:tls';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
+import type { TlsFiles } from '../../ports/tls-files.ts';
 import { writeCertificates } from '../../server/certificates/certificates.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { fingerprintOf } from './certificate-owner.ts';
-import type { TlsFiles } from './files.ts';
 import { openTlsMaterial, type TlsMaterial } from './material.ts';
 
 const dayMs = 86_400_000;

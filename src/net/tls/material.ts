@@ -8,6 +8,7 @@ import type { ErrorDetailsOf } from '../../base/error-details.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
+import type { TlsFiles } from '../../ports/tls-files.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import {
   belongsTo,
@@ -17,7 +18,6 @@ import {
   pinnedKeys,
 } from './certificate-owner.ts';
 import { loadTlsContents, stampOf, type TlsContents, tlsVersions } from './contents.ts';
-import type { TlsFiles } from './files.ts';
 
 const lookMs = 1_000;
 const dayMs = 86_400_000;

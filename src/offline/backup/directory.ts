@@ -7,6 +7,7 @@ import { type FileHandle, lstat, mkdir, open, rename, rm } from 'node:fs/promise
 import { basename, dirname, join, resolve } from 'node:path';
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { isError } from '../../base/thrown.ts';
 import {
   type BackupManifest,
   type BackupPartition,
@@ -82,7 +83,7 @@ async function fill(
 }
 
 function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return error instanceof Error && 'syscall' in error && 'code' in error;
+  return isError(error) && 'syscall' in error && 'code' in error;
 }
 
 function notWritten(path: string, cause: NodeJS.ErrnoException): KommanderError {

@@ -7,6 +7,7 @@ import { constants, type FileHandle, open } from 'node:fs/promises';
 import { assert } from '../../base/assert.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { isError } from '../../base/thrown.ts';
 import { writtenText } from '../../base/written-text.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -238,7 +239,7 @@ async function findKeys(file: string): Promise<Found> {
     return { ...keysOf(linesOf(buffer.subarray(0, bytesRead))), mode };
   } catch (error) {
     if (error instanceof MalformedBytesError) return problem(error.message);
-    if (error instanceof Error && 'code' in error)
+    if (isError(error) && 'code' in error)
       return problem(`it cannot be read: ${String(error.code)}`);
     throw error;
   } finally {

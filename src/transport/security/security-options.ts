@@ -11,7 +11,7 @@ import {
   settingsOf,
 } from '../../base/option-table.ts';
 import { shownJson } from '../../base/shown-json.ts';
-import type { TlsFiles } from '../../net/index.ts';
+import type { TlsFiles } from '../../ports/tls-files.ts';
 import { problemOfSecrets } from './secret-ring.ts';
 
 /**

@@ -4,6 +4,7 @@
 
 import process from 'node:process';
 import { KommanderError } from '../../base/errors.ts';
+import { isError } from '../../base/thrown.ts';
 
 type Sqlite = typeof import('node:sqlite');
 
@@ -32,7 +33,7 @@ const codesOfTexts: ReadonlyMap<string, number> = new Map([
 
 /** The extended result code in an error of SQLite; undefined for any other value. */
 export function sqliteCodeOf(cause: unknown): number | undefined {
-  if (!(cause instanceof Error)) return undefined;
+  if (!isError(cause)) return undefined;
   const { errcode } = cause as { readonly errcode?: unknown };
   return typeof errcode === 'number' ? errcode : codesOfTexts.get(cause.message);
 }

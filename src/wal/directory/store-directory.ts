@@ -8,6 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
+import { isError } from '../../base/thrown.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
 
@@ -98,8 +99,7 @@ const advice: Readonly<Record<string, string>> = {
 };
 
 function unusable(path: string, cause: unknown): KommanderError {
-  const { code = '', syscall = '' }: NodeJS.ErrnoException =
-    cause instanceof Error ? cause : Error();
+  const { code = '', syscall = '' }: NodeJS.ErrnoException = isError(cause) ? cause : Error();
   const reason = advice[syscall] ?? advice[code];
   const why = reason === undefined ? String(cause) : `${reason} (${String(cause)})`;
   return new KommanderError(`the directory ${path} cannot be used: ${why}`, {

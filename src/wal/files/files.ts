@@ -4,7 +4,7 @@
 
 import { constants } from 'node:os';
 import { KommanderError } from '../../base/errors.ts';
-import { errorCodeOf } from '../../base/thrown.ts';
+import { errorCodeOf, isError } from '../../base/thrown.ts';
 
 /** The files of one store, by name. Names contain no directory. */
 export interface Files {
@@ -113,7 +113,7 @@ export function isMissing(error: unknown): boolean {
  * an exceeded quota.
  */
 export function isOutOfSpace(error: unknown): boolean {
-  if (!(error instanceof Error) || !('code' in error)) return false;
+  if (!isError(error) || !('code' in error)) return false;
   return error.code === 'ENOSPC' || ('errno' in error && error.errno === -constants.errno.EDQUOT);
 }
 
