@@ -91,6 +91,7 @@ export type {
 } from './node/shared/api/node.ts';
 export type { NodeOptions } from './node/shared/api/options.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/shared/api/routing.ts';
+export type { Attempt, CallOptions, ServiceHandle } from './node/shared/api/service.ts';
 export type { OpenTicket } from './node/shared/api/tickets.ts';
 export type {
   Ticket,
@@ -154,6 +155,7 @@ export type { MemoryGauge, MemoryNeeds, MemoryReading } from './ports/memory-gau
 export type { ObservedEvent, Observer } from './ports/observer.ts';
 export { type Blueprint, portable } from './ports/portable.ts';
 export { decodeRun, encodeRuns } from './ports/run.ts';
+export type { Agenda } from './ports/service-steps.ts';
 export type {
   SnapshotFacts,
   SnapshotReader,
@@ -211,4 +213,15 @@ export { type LimitedObserver, limitRepeats } from './time/repeats.ts';
 export { systemClock } from './time/system-clock.ts';
 export { formatTimestamp, parseTimestamp, timestampWallMs } from './time/timestamp.ts';
 export type { CommandEntry, MachineDefinition } from './typed/definition.ts';
-export { defineMachine, type Machine } from './typed/machine.ts';
+export { defineMachine, type Machine, type TypedMachine } from './typed/machine.ts';
+export {
+  type Command,
+  type CommandContext,
+  command,
+  type Query,
+  type QueryContext,
+  query,
+  type Refusal,
+} from './typed/service/operations.ts';
+export { type Schema, unchecked } from './typed/service/schema.ts';
+export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';

@@ -217,6 +217,8 @@ export const errorDetailNames = {
   EVIDENCE_MALFORMED: [],
   REPAIR_REFUSED: ['partitionId?'],
   COMMAND_FAILED: ['reason', 'bug?'],
+  COMMAND_REFUSED: ['refusal'],
+  MACHINE_VERSION: ['partitionId', 'version', 'name'],
   LEASE_LOST: ['reason'],
   WAIT_TIMEOUT: ['timeoutMs'],
   STATE_FULL: ['reason'],

@@ -374,6 +374,16 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     true,
     '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why, and `cause` has the code and data of what was thrown. With `details.bug` it is a mistake in the program, and no refusal. The command is in the log, and what it changed until then stays.',
   ),
+  COMMAND_REFUSED: entry(
+    false,
+    false,
+    'A command of a service has called `refuse`. `details.refusal` is its code, and `cause` has its details.',
+  ),
+  MACHINE_VERSION: entry(
+    true,
+    false,
+    'The partition runs `details.version` of its machine, which does not take this call. Nothing was changed. Try again when the deployment has reached all nodes; `upgrade status` shows what it waits for.',
+  ),
   LEASE_LOST: entry(
     false,
     false,

@@ -77,6 +77,8 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   EVIDENCE_MALFORMED: 400,
   REPAIR_REFUSED: 500,
   COMMAND_FAILED: 500,
+  COMMAND_REFUSED: 409,
+  MACHINE_VERSION: 503,
   LEASE_LOST: 500,
   WAIT_TIMEOUT: 500,
   STATE_FULL: 500,

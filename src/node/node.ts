@@ -62,6 +62,7 @@ import {
   rebuild,
   routeAt,
   routeOf,
+  serviceHandle,
   ticketMethods,
   typedPartition,
   typedRoute,
@@ -171,6 +172,7 @@ export function nodeOf(host: Host): KommanderNode {
         ? query(host.services, () => partitionId, request, options)
         : queryReplica(host.services, { partitionId, nodeId: options.replica }, request, options),
     partition: (partitionId, machine) => typedPartition(owner, partitionId, machine),
+    service: (machine) => serviceHandle(owner, machine) as never,
     route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
       const route = routeOf(host.services, key);
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
@@ -237,6 +239,7 @@ export function nodeOf(host: Host): KommanderNode {
     machineOf: (partitionId) => partitionOf(host.replicas, partitionId).machine,
     isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
+    timeMs: () => Math.floor(host.time.steady.wallMs()),
     keysOf: (machine) =>
       machineKeys(
         {

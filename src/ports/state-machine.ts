@@ -3,6 +3,7 @@
 
 import type { LogIndex, Term } from '../raft/types.ts';
 import type { Timestamp } from './clock.ts';
+import type { Agenda } from './service-steps.ts';
 import type { PartitionId } from './wal.ts';
 
 /** A committed entry as the application sees it. */
@@ -185,6 +186,11 @@ export interface StateMachine {
    * counts as `false`.
    */
   freesMemory?(type: string, data: Uint8Array): boolean;
+  /**
+   * The version and the timers of a machine of `defineMachine`, whose `apply` also gets the steps
+   * that the leader appends for them. Other machines leave this method out.
+   */
+  agenda?(): Agenda | Promise<Agenda>;
 }
 
 /** One entry to write. */

@@ -1,11 +1,8 @@
-// The definition of a typed state machine, and its validation for callers in JavaScript.
+// The definition of a typed state machine. `validation.ts` checks it for callers in JavaScript.
 
-import { types } from 'node:util';
-import { invalidOption } from '../base/errors.ts';
-import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
-import { isObject } from '../base/plain-object.ts';
 import type { Codec, CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { Operation } from './service/operations.ts';
 
 /** The position of a command in the log. It is the same on every replica. */
 export type CommandEntry = Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
@@ -16,13 +13,32 @@ export type MachineQueries<State> = Readonly<
 >;
 
 /** The argument of `defineMachine`. Its functions must be synchronous and deterministic. */
-export interface MachineDefinition<State, Command, Result, Queries = unknown> {
-  /** Creates the state of an empty partition, which is an object. */
-  readonly initial: () => State;
+export interface MachineDefinition<State, Command, Result, Queries = unknown, Earlier = never>
+  extends SharedDefinition<State, Command, Result, Earlier> {
   /** Changes `state` in place, on every replica, and returns what the caller gets. */
   readonly apply: (state: State, command: Command, entry: CommandEntry) => Result;
   /** Reads that work on every node, even without a replica, and for clients of the gRPC API. */
   readonly queries?: Queries & MachineQueries<State>;
+}
+
+/** What definitions with `apply` and with `commands` have in common. */
+export interface SharedDefinition<State, Command, Result, Earlier> {
+  /** Creates the state of an empty partition, which is an object. */
+  readonly initial: () => State;
+  /** Counts the changes of what commands do. Default: 1. */
+  readonly version?: number;
+  /** The version before this one, for as long as a partition or a backup may be in it. */
+  readonly previous?: { (): { readonly state: Earlier }; readonly definition: object };
+  /**
+   * Makes this version's state of the previous one's, or changes that state in place. For a state
+   * in SQLite, it may be SQL.
+   */
+  readonly migrate?: ((state: NoInfer<Earlier>) => NoInfer<State> | void) | string;
+  /**
+   * Instead of `split` and `merge`: the state is a Map, or has only Maps, and a command uses only
+   * the entries with its own key.
+   */
+  readonly keyed?: boolean;
   /** Refuses a command before it is written, by throwing or returning `false`. Cannot change it. */
   readonly check?: (command: NoInfer<Command>) => unknown;
   /** Whether a gRPC client may write this command, which has passed `check`. Default: never. */
@@ -59,39 +75,10 @@ export interface MachineDefinition<State, Command, Result, Queries = unknown> {
   readonly resultCodec?: Codec<NoInfer<Result>>;
 }
 
-const isSynchronous = (value: unknown): boolean =>
-  typeof value === 'function' && !types.isAsyncFunction(value);
-const aFunction: TestRule = { expected: 'a synchronous function', accepts: isSynchronous };
-const aCodec: TestRule = {
-  expected: 'an object with encode() and decode()',
-  accepts: (codec) =>
-    ['encode', 'decode'].every((name) => isSynchronous(Reflect.get(Object(codec), name))),
-};
-const definitionTable: OptionTable<MachineDefinition<never, never, never>> = {
-  initial: { ...aFunction, isRequired: true },
-  apply: { ...aFunction, isRequired: true },
-  queries: {
-    expected: 'an object of synchronous functions',
-    accepts: (queries) => isObject(queries) && Object.values(queries).every(isSynchronous),
-  },
-  check: aFunction,
-  accepts: aFunction,
-  frees: aFunction,
-  onError: { choices: ['reject', 'stop'] },
-  split: aFunction,
-  merge: aFunction,
-  codec: aCodec,
-  stateCodec: aCodec,
-  compare: aFlag,
-  resultCodec: aCodec,
-};
-
-/** @throws INVALID_OPTION */
-export function checkDefinition(definition: object): void {
-  const { split, merge } = settingsOf(definitionTable, { ...definition }, { owner: 'a machine' });
-  if ((split === undefined) !== (merge === undefined))
-    throw invalidOption(
-      split ? 'merge' : 'split',
-      'of a machine is missing: give split and merge together',
-    );
+/** A definition of either kind, as the library sees it once it is checked. */
+export interface AnyDefinition extends SharedDefinition<object, unknown, unknown, object> {
+  readonly apply?: (state: object, command: unknown, entry: CommandEntry) => unknown;
+  readonly commands?: Readonly<Record<string, Operation>>;
+  readonly queries?: Readonly<Record<string, Operation>>;
+  readonly events?: object;
 }

@@ -14,7 +14,10 @@ export interface ApplyBug {
 /** The state of one replica, and the machine that has made it. */
 export interface Instance<State> {
   readonly machine: object;
-  state: State;
+  /** Undefined during a restore, so that the old and the new state are never both held. */
+  readonly state: State;
+  /** Set while there is no state. If the restore fails, the rejected promise stays. */
+  restoring?: Promise<void> | undefined;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

@@ -1,193 +1,146 @@
 // Turns a machine of commands and results into a state machine of bytes. The node knows nothing of
-// types: it gets an ordinary `StateMachine`, and `typed-handles.ts` stands between the node and the
-// caller.
+// types: it gets an ordinary `StateMachine`, and the handles in `node/services/routing` stand
+// between the node and the caller.
 
-import { invalidArgument, invalidOption, type KommanderError } from '../base/errors.ts';
-import type { ProposalInput, SnapshotData, StateMachine } from '../ports/state-machine.ts';
-import type { PartitionId } from '../ports/wal.ts';
-import { outcomeOf, passes } from './commands/commands.ts';
+import type { Agenda } from '../ports/service-steps.ts';
+import type { ProposalInput, StateMachine } from '../ports/state-machine.ts';
+import { passes } from './commands/commands.ts';
 import { outcomeCodec } from './commands/outcome.ts';
-import { reasonOf } from './commands/thrown.ts';
-import { jsonCodec } from './data/json-codec.ts';
-import { lettingGo } from './data/steps.ts';
-import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
+import type { MachineDefinition } from './definition.ts';
 import type { Instance } from './instance.ts';
-import { decodeFocus } from './state/outline.ts';
-import { codecStore, type StateStore, tableStore } from './state/state-store.ts';
+import { MemoryStore } from './memory/memory-store.ts';
+import { answerOf } from './service/answering.ts';
+import { applyEntry, type Replica } from './service/applying.ts';
+import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
+import type {
+  CallOf,
+  ResultOf,
+  Service,
+  ServiceDefinition,
+  TypedMachine,
+} from './service/service.ts';
+import { type ServiceStore, storageOf } from './service/store.ts';
+import { type Versions, versionsOf } from './service/versions.ts';
 import { dataCodec } from './table/data-codec.ts';
+import { checkDefinition } from './validation.ts';
 
-/** A typed state machine. Pass it as the option `stateMachine`, and to get typed handles. */
-export interface Machine<State, Command, Result, Queries = unknown> {
-  /** Creates one replica's machine. @throws INVALID_OPTION the initial state cannot be stored */
-  (partitionId?: PartitionId): StateMachine & { readonly state: State };
+export type { TypedMachine };
+
+/** A typed state machine with `apply`. */
+export interface Machine<State, Command, Result, Queries = unknown>
+  extends TypedMachine<State, Command, Result, Queries> {
   readonly definition: MachineDefinition<State, Command, Result, Queries>;
-  /** The entry for a command. @throws INVALID_ARGUMENT `check` or the codec refuses it */
-  encode(command: Command): ProposalInput;
-  /** The command in an entry. Throws if the entry is not a command. */
-  decode(entry: ProposalInput): Command;
-}
-
-/** During a restore there is no state, so that the old and the new state are never both held. */
-export interface RestorableInstance<State> extends Instance<State> {
-  /** Set while there is no state. If the restore fails, the rejected promise stays. */
-  restoring?: Promise<void> | undefined;
 }
 
 /** A property, so that it survives `{ ...machine }`. All copies of the package share the key. */
 export const instanceKey: unique symbol = Symbol.for('kommander.instance');
-const commandType = 'command';
-/**
- * A new state is encoded on trial after 1, 2, 4, … commands, up to this number. A state that cannot
- * be stored thus fails in the application's first test, and not at its first checkpoint.
- */
-const trialCountMax = 64;
 
 /**
- * Defines a state machine in terms of commands and results. The library encodes them, and takes the
- * snapshots.
+ * Defines a service: a state, and the commands and queries that work on it. The library encodes
+ * them, routes them, and takes the snapshots.
  *
  * @throws INVALID_OPTION
  */
-export function defineMachine<State extends object, Command, Result, Queries>(
-  definition: MachineDefinition<State, Command, Result, Queries>,
-): Machine<State, Command, Result, Queries> {
+export function defineMachine<
+  State extends object,
+  Commands,
+  Queries,
+  Events,
+  Earlier = never,
+  Command = CallOf<Commands>,
+  Result = ResultOf<Commands[keyof Commands]>,
+>(
+  definition: ServiceDefinition<State, Commands, Queries, Events, Earlier, Command, Result>,
+): Service<State, Commands, Queries, Events, Command, Result>;
+/** Defines a machine with one function for all its commands. @throws INVALID_OPTION */
+export function defineMachine<State extends object, Command, Result, Queries, Earlier = never>(
+  definition: MachineDefinition<State, Command, Result, Queries, Earlier>,
+): Machine<State, Command, Result, Queries>;
+export function defineMachine(definition: object): object {
   checkDefinition(definition);
-  const { codec } = definition;
-  const create = (): StateMachine & { readonly state: State } => {
-    const state = definition.initial();
-    if (typeof state !== 'object' || state === null)
-      throw invalidOption('initial', 'of a machine must return an object, such as { total: 0 }');
-    return stateMachineOf(machine, { machine, state });
-  };
-  const machine: Machine<State, Command, Result, Queries> = Object.assign(create, {
+  const { commands, queries, events } = definition;
+  const versions = versionsOf(definition);
+  const create = (): StateMachine => stateMachineOf(machine, versions);
+  const machine = Object.assign(create, {
     definition,
-    encode(command: Command) {
+    ...(commands && { commands, queries, events }),
+    encode(command: unknown): ProposalInput {
       try {
-        if (!passes(definition.check, command)) throw new Error('check() refused it');
-        return { type: commandType, data: (codec ?? jsonCodec).encode(command) };
+        return entryOf(versions, command);
       } catch (cause) {
         throw refusedArgument('command', cause);
       }
     },
-    decode({ type, data }: ProposalInput) {
-      if (type !== commandType) throw new Error(`its type is "${type}", not "${commandType}"`);
-      // The bytes are a view of the log, and a codec may keep them, so it gets a copy.
-      return codec === undefined
-        ? (jsonCodec.decode(data) as Command)
-        : codec.decode(new Uint8Array(data));
-    },
+    decode: (entry: ProposalInput) => commandOf(versions, entry),
   });
   return machine;
 }
 
 /** The typed side of a state machine, if it has one. */
-export function instanceOf(
-  stateMachine: StateMachine | undefined,
-): RestorableInstance<unknown> | undefined {
+export function instanceOf(stateMachine: StateMachine | undefined): Instance<unknown> | undefined {
   return (stateMachine as { [instanceKey]?: Instance<unknown> } | undefined)?.[instanceKey];
 }
 
-/** The error for a value that cannot be sent. */
-export function refusedArgument(argument: string, cause: unknown): KommanderError {
-  return invalidArgument(argument, `the ${argument} is not valid: ${reasonOf(cause)}`, cause);
-}
-
-function stateMachineOf<State extends object, Command, Result>(
-  machine: Machine<State, Command, Result>,
-  instance: RestorableInstance<State>,
-): StateMachine & { readonly state: State; readonly [instanceKey]: unknown } {
-  const { queries, check, accepts, frees, split, merge, stateCodec, resultCodec, compare } =
-    machine.definition;
-  const store =
-    stateCodec === undefined
-      ? tableStore<State>(compare !== false)
-      : codecStore(stateCodec, compare);
-  /** The commands applied since the state was created or restored. */
-  let appliedCount = 0;
-  let isNew = true;
-  // The state is copied, because `initial` may return objects that all partitions would share.
-  instance.state = store.first(instance.state);
+function stateMachineOf(
+  machine: object,
+  versions: Versions,
+): StateMachine & { readonly state: unknown; readonly [instanceKey]: unknown } {
+  const { newest } = versions;
+  const { queries, check, accepts, frees, resultCodec } = newest.definition;
+  const instance: Instance<object> = {
+    machine,
+    get state() {
+      return store.state;
+    },
+  };
+  const store: ServiceStore =
+    storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions);
+  const replica: Replica = { versions, store, instance };
   return {
+    ...store.methods,
     [instanceKey]: instance,
     get state() {
-      return instance.state;
+      return store.state;
     },
-    apply(entries) {
-      store.noteChange();
-      return entries.map((entry) => {
-        const outcome = outcomeOf(machine, instance, entry);
-        appliedCount += 1;
-        if (isNew && appliedCount <= trialCountMax && Number.isInteger(Math.log2(appliedCount)))
-          store.tryOut(instance.state);
-        return outcome;
-      });
-    },
+    apply: (entries) => store.applying(entries, (entry) => applyEntry(replica, entry)),
     resultCodec: outcomeCodec(resultCodec ?? dataCodec),
-    snapshot: () => store.snapshot(instance.state),
     restore(data) {
-      appliedCount = 0;
-      isNew = false;
-      instance.restoring = restore(instance, store, data);
+      instance.restoring = (async () => {
+        await store.methods.restore(data);
+        instance.restoring = undefined;
+      })();
       return instance.restoring;
     },
-    memoryUse: () => store.memoryUse(instance.state, appliedCount),
-    ...(compare !== false && {
-      stateDigest() {
-        const steps = store.digest(instance.state);
-        return steps && lettingGo(steps);
-      },
-      stateOutline: (focus) => lettingGo(store.outline(instance.state, decodeFocus(focus))),
-    }),
-    ...(queries && {
-      query: (request) => whenWhole(instance, () => answerOf(queries, instance.state, request)),
+    agenda: () => agendaOf(replica),
+    ...((queries || !newest.isPlain) && {
+      query: (request) => whenWhole(instance, () => answerOf(replica, request)),
     }),
     ...(accepts && {
       accepts(type, data) {
-        const command = machine.decode({ type, data });
+        const command = commandIn(newest, { type, data });
         return passes(check, command) && accepts(command);
       },
     }),
-    ...(frees && { freesMemory: (type, data) => frees(machine.decode({ type, data })) }),
-    ...(split &&
-      merge && {
-        snapshotRange: (range) => store.partBytes(split(instance.state, (key) => range.has(key))),
-        async restoreRange(range, data, sourceIndex = 0) {
-          const other = data && (await store.partIn(data));
-          store.noteChange();
-          instance.state = split(instance.state, (key) => !range.has(key));
-          if (other !== undefined) merge(instance.state, other, sourceIndex);
-        },
-      }),
+    ...((frees || !newest.isPlain) && {
+      freesMemory: (type, data) => isFreeing(versions, { type, data }),
+    }),
   };
 }
 
-async function restore<State>(
-  instance: RestorableInstance<State>,
-  store: StateStore<State>,
-  data: SnapshotData,
-): Promise<void> {
-  store.noteChange();
-  instance.state = undefined as State;
-  instance.state = await store.restore(data);
-  instance.restoring = undefined;
+function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
+  const dueMs = timers.first()?.dueMs;
+  return {
+    version: header.version,
+    oldestVersion: versions.oldest.number,
+    newestVersion: versions.newest.number,
+    dueMs: dueMs !== undefined && dueMs <= header.timeMs ? 0 : dueMs,
+  };
 }
 
 /** Waits for a restore, which may begin just after the node has admitted a read. */
 function whenWhole<Answer>(
-  instance: RestorableInstance<unknown>,
+  instance: Instance<unknown>,
   look: () => Answer,
 ): Answer | Promise<Answer> {
   return instance.restoring?.then(() => whenWhole(instance, look)) ?? look();
-}
-
-function answerOf<State>(
-  queries: MachineQueries<State>,
-  state: State,
-  request: Uint8Array,
-): Uint8Array {
-  const { name, argument } = (jsonCodec.decode(request) ?? {}) as Record<string, unknown>;
-  const query =
-    typeof name === 'string' && Object.hasOwn(queries, name) ? queries[name] : undefined;
-  if (query === undefined) throw new Error(`its queries are ${Object.keys(queries).join(', ')}`);
-  return dataCodec.encode(query(state, argument as never));
 }

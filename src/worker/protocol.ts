@@ -21,6 +21,7 @@ import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/disco
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
 import type { Blueprint } from '../ports/portable.ts';
+import type { Agenda } from '../ports/service-steps.ts';
 import type { MemoryUse, ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -138,6 +139,7 @@ export interface MachineHandlers {
   /** Undefined: the partition has no machine. */
   shapeOf(id: PartitionId): Shape | undefined;
   forgetMachine(id: PartitionId): void;
+  agenda(id: PartitionId): Agenda | Promise<Agenda>;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
   snapshot(id: PartitionId): Promise<SentSnapshot>;
   restore(id: PartitionId, data: SentState): Promise<void>;

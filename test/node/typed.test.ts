@@ -176,6 +176,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     node: cluster.node('a'),
     machineOf: () => machine,
     isMerged: () => false,
+    timeMs: () => 0,
     keysOf: () => assert.fail(),
     indexOf: () => 1,
   };

@@ -137,6 +137,7 @@ export function fakeService(partitionCount = 2): FakeService {
     commit: needsRealNode,
     rollback: needsRealNode,
     partition: needsRealNode,
+    service: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     entries() {

@@ -12,6 +12,7 @@ export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
 export { machineKeys } from './routing/machine-keys.ts';
 export { queryReplica } from './routing/replica-query.ts';
 export { query, routeAt, routeOf } from './routing/route.ts';
+export { serviceHandle } from './routing/service-handles.ts';
 export { type Owner, typedPartition, typedRoute } from './routing/typed-handles.ts';
 export { writeOnce } from './sessions/sessions.ts';
 export { ticketMethods } from './sessions/tickets.ts';

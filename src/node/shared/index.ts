@@ -75,6 +75,7 @@ export type {
   RoutedAnswer,
   RoutedCommit,
 } from './api/routing.ts';
+export type { CallOptions } from './api/service.ts';
 export type { OpenTicket, TicketMethods } from './api/tickets.ts';
 export type { TypedPartition, TypedRoute } from './api/typed.ts';
 export type {

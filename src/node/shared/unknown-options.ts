@@ -17,6 +17,7 @@ const writeOptions: Readonly<Record<keyof WriteOptions, true>> = {
   ...checkpointOptions,
   retry: true,
   idempotencyKey: true,
+  fingerprint: true,
   sequence: true,
   autoCommit: true,
   ticketMs: true,

@@ -230,6 +230,7 @@ function ownEntry(
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
   const payload = decodePayload(entry);
+  if (payload.type !== systemTypes.ledger) return entry;
   const content = decode(ledgerEntryCodec, payload.data);
   if (!('ticket' in content)) return entry;
   const [owner, index, ...rest] = content.ticket.split('-');

@@ -127,7 +127,8 @@ export function compareEnds(one: Replica, other: Replica): number {
 /** Whether the entry was written for the application. */
 export function isWrite(entry: Entry): boolean {
   if (!hasPayload(entry)) return false;
-  return !isSystemType(entry) || payloadType(entry) === systemTypes.ledger;
+  const type = isSystemType(entry) ? payloadType(entry) : undefined;
+  return type === undefined || type === systemTypes.ledger || type === systemTypes.service;
 }
 
 function noteCommitted(replica: Replica, index: LogIndex): void {

@@ -36,7 +36,7 @@ function errorOf(outcome: unknown): KommanderError {
 function run(apply: () => unknown, decode = (): unknown => 0) {
   const bugs: ApplyBug[] = [];
   const outcome = outcomeOf(
-    { definition: { initial: () => ({}), apply }, decode },
+    { definition: { apply }, decode },
     { machine: {}, state: {}, onBug: (bug) => bugs.push(bug) },
     { ...entry, type: 'command', data: new Uint8Array() },
   );

@@ -3,11 +3,11 @@
 
 import { types } from 'node:util';
 import { watch } from '../../base/thenables.ts';
-import type { CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
+import type { Codec, CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
 import { copyOf } from '../data/copy.ts';
-import type { MachineDefinition } from '../definition.ts';
+import type { CommandEntry, MachineDefinition } from '../definition.ts';
 import type { Instance } from '../instance.ts';
-import { type Bug, codeOf, failureOf } from './outcome.ts';
+import { type Bug, codeOf, type Failure, failureOf } from './outcome.ts';
 import { errorClassOf, isError, reasonOf } from './thrown.ts';
 import { objectionIn } from './verdict.ts';
 
@@ -45,37 +45,70 @@ export function passes<Command>(
 /** Applies an entry. @returns its result or failure @throws what must stop the replica */
 export function outcomeOf<State, Command, Result>(
   machine: {
-    readonly definition: MachineDefinition<State, Command, Result>;
+    readonly definition: Pick<
+      MachineDefinition<State, Command, Result>,
+      'apply' | 'onError' | 'resultCodec'
+    >;
     decode(entry: ProposalInput): Command;
   },
-  { state, observe, onBug }: Instance<State>,
+  instance: Instance<State>,
   entry: CommittedEntry,
 ): unknown {
-  const { apply, resultCodec, onError } = machine.definition;
+  const { definition } = machine;
+  const { apply } = definition;
   const { partitionId, index, term, timestamp } = entry;
   let step: Bug = 'entry';
   try {
     const command = machine.decode(entry);
     step = 'apply';
     // `restored` is left out: it differs between replicas, and must not get into a state.
-    const result = apply(state, command, { partitionId, index, term, timestamp });
+    const result = apply(instance.state, command, { partitionId, index, term, timestamp });
     step = 'result';
-    // A promise is refused below; its rejection must not end the process too.
-    if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
-    // The result is copied, because it may be a part of the state: later commands would change it,
-    // and the caller must not.
-    return resultCodec === undefined
-      ? copyOf(result)
-      : resultCodec.decode(resultCodec.encode(result));
+    return copiedResult(definition, result);
   } catch (error) {
-    if (onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error)) throw error;
-    if (step === 'apply' && !bugClasses.includes(errorClassOf(error)))
-      return failureOf(problems.apply, error);
-    if (step === 'entry')
-      observe?.({ level: 'warn', name: 'entry-skipped', fields: { partitionId, index, error } });
-    else onBug?.({ partitionId, index, error: reportable(error) });
-    return failureOf(problems[step], error, step);
+    return failureAt(step, error, { definition, instance, entry });
   }
+}
+
+/**
+ * A result may be a part of the state: later commands would change it, and the caller must not.
+ * Throws if it cannot be encoded.
+ */
+export function copiedResult<Result>(
+  { resultCodec }: { readonly resultCodec?: Codec<Result> },
+  result: Result,
+): Result {
+  // A promise is refused below; its rejection must not end the process too.
+  if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
+  return resultCodec === undefined
+    ? copyOf(result)
+    : resultCodec.decode(resultCodec.encode(result));
+}
+
+interface Circumstances {
+  readonly definition: { readonly onError?: 'reject' | 'stop' };
+  readonly instance: Instance<unknown>;
+  readonly entry: CommandEntry;
+  /** The store has undone what the command changed. */
+  readonly isUndone?: boolean;
+}
+
+/** Reports an error if it is a bug. @throws the error if it must stop the replica */
+export function failureAt(step: Bug, error: unknown, circumstances: Circumstances): Failure {
+  const { definition, instance, entry, isUndone } = circumstances;
+  const { partitionId, index } = entry;
+  if (definition.onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error))
+    throw error;
+  if (step === 'apply' && !bugClasses.includes(errorClassOf(error)))
+    return failureOf(problems.apply, error);
+  if (step === 'entry')
+    instance.observe?.({
+      level: 'warn',
+      name: 'entry-skipped',
+      fields: { partitionId, index, error },
+    });
+  else instance.onBug?.({ partitionId, index, error: reportable(error) });
+  return failureOf(problems[step], error, step, isUndone);
 }
 
 /** Whether stack or memory ran out. A replica with more of them would reach another state. */

@@ -55,12 +55,13 @@ recogniseCopies(Failure, 'Failure');
  * A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. It never throws.
  *
  * @param bug undefined for a refusal
+ * @param isUndone the store has undone what the command changed
  */
-export function failureOf(what: string, thrown: unknown, bug?: Bug): Failure {
+export function failureOf(what: string, thrown: unknown, bug?: Bug, isUndone = false): Failure {
   const reason = reasonOf(thrown);
   const facts = ownFactsOf(thrown) ?? {
     code: 'COMMAND_FAILED',
-    message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown) : ''}`,
+    message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown, isUndone) : ''}`,
     details: bug === undefined ? { reason } : { reason, bug },
   };
   return new Failure({ ...facts, cause: keptCause(thrown) }, thrown);
@@ -81,8 +82,9 @@ function ownFactsOf(thrown: unknown): ErrorFacts | undefined {
   return isErrorDetails(details) ? { code, message: reasonOf(thrown), details } : undefined;
 }
 
-function bugNote(thrown: unknown): string {
-  return ` (a ${errorClassOf(thrown)} is a bug in apply, not a refusal; what the command changed until then stays)`;
+function bugNote(thrown: unknown, isUndone: boolean): string {
+  const changes = isUndone ? 'the command was undone' : 'what the command changed until then stays';
+  return ` (a ${errorClassOf(thrown)} is a bug in apply, not a refusal; ${changes})`;
 }
 
 /** The result of a command, or those of a batch. @throws the first failure */

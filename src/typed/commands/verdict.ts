@@ -31,8 +31,13 @@ export function objectionIn(verdict: unknown, command: unknown): Error | undefin
   if (isError(verdict.error)) return verdict.error;
   const complaint = complaintNames.map((name) => verdict[name]).find(Boolean);
   const issues: readonly unknown[] = Array.isArray(complaint) ? complaint : [complaint];
-  const message = issues.slice(0, shownIssuesMax).map(textOf).filter(Boolean).join('; ');
+  const message = issuesText(issues);
   return Object.assign(new Error(message || 'check() refused it'), verdict.issues && { issues });
+}
+
+/** The messages of the first issues, with their paths. */
+export function issuesText(issues: readonly unknown[]): string {
+  return issues.slice(0, shownIssuesMax).map(textOf).filter(Boolean).join('; ');
 }
 
 function isNegative(verdict: Fields): boolean {

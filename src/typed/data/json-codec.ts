@@ -22,10 +22,15 @@ export const jsonCodec: Codec<unknown> = {
   },
 };
 
+/** Whether JSON keeps the value. */
+export function isJson(value: unknown): boolean {
+  return flawIn(value, 0) === undefined;
+}
+
 /** @throws MalformedBytesError */
-export function jsonIn(bytes: Uint8Array): unknown {
+export function jsonIn(bytes: Uint8Array | string): unknown {
   try {
-    return JSON.parse(utf8Text(bytes));
+    return JSON.parse(typeof bytes === 'string' ? bytes : utf8Text(bytes));
   } catch (cause) {
     // The parser's message depends on the version of Node.js, but replicas must give equal results.
     throw new MalformedBytesError('the bytes are not JSON', { cause });

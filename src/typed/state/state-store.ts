@@ -1,9 +1,9 @@
 // Writes, reads, hashes and measures the whole state of a typed machine, either as a table or with
-// the application's `stateCodec`. `machine.ts` decides which state is the present one.
+// the application's `stateCodec`. `memory-store.ts` decides which state is the present one.
 
 import { invalidOption } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
-import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../../ports/state-machine.ts';
+import type { Codec, MemoryUse, SnapshotData } from '../../ports/state-machine.ts';
 import { copyOf } from '../data/copy.ts';
 import { Hash } from '../data/hash.ts';
 import { NotDataError } from '../data/rows.ts';
@@ -32,9 +32,9 @@ export interface StateStore<State> {
   first(initial: State): State;
   /** Encodes the state on trial, for at most a few milliseconds. */
   tryOut(state: State): void;
-  snapshot(state: State): SnapshotBytes;
+  snapshot(state: State): Uint8Array | Iterable<Uint8Array>;
   /** As `snapshot`, for a state that is not the replica's own. */
-  partBytes(part: State): SnapshotBytes;
+  partBytes(part: State): Uint8Array | Iterable<Uint8Array>;
   restore(data: SnapshotData): Promise<State>;
   /** As `restore`, for a state that is not the replica's own. */
   partIn(data: SnapshotData): Promise<State>;

@@ -10,6 +10,7 @@ import type { EventHub } from '../../node/shared/events.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import { joined } from '../../node/shared/state-stream.ts';
 import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
+import { serviceStepType } from '../../ports/service-steps.ts';
 import type {
   KeyRange,
   MemoryUse,
@@ -93,6 +94,7 @@ export class Machines {
     return {
       shapeOf: (id) => this.#shapeOf(id),
       forgetMachine: (id) => void this.#replicas.delete(id),
+      agenda: (id) => of(id).agenda(),
       apply: (id, entries) => this.#apply(of(id), id, entries),
       snapshot: async (id) => sentSnapshot(channel, await of(id).snapshot()),
       async restore(id, data) {
@@ -153,6 +155,7 @@ export class Machines {
         stateDigest: machine.stateDigest !== undefined,
         stateOutline: machine.stateOutline !== undefined,
         memoryUse: machine.memoryUse !== undefined,
+        agenda: machine.agenda !== undefined,
         freesMemory: machine.freesMemory !== undefined,
       },
       definitionId: definition && this.#definitionIds.get(definition),
@@ -173,7 +176,7 @@ export class Machines {
       if (results !== undefined && results.length !== entries.length) return sent;
       this.noteIndex(id, entries.at(-1)?.index ?? 0);
       if (events.has('entryReplicated') || events.has('entryRestored'))
-        for (const entry of entries)
+        for (const entry of entries.filter(({ type }) => type !== serviceStepType))
           events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
       return sent;
     };

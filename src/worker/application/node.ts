@@ -8,6 +8,7 @@ import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
 import { machineKeys } from '../../node/services/routing/machine-keys.ts';
+import { serviceHandle } from '../../node/services/routing/service-handles.ts';
 import {
   type Owner,
   typedPartition,
@@ -92,6 +93,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
       return position;
     },
     partition: (id, machine) => typedPartition(owner, id, machine),
+    service: (machine) => serviceHandle(owner, machine) as never,
     route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
       const route = routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting));
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
@@ -141,6 +143,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     },
     isMerged: (id) => isMerged(view.map(), id),
     indexOf: (id) => machines.replica(id).index,
+    timeMs: () => Math.floor(parts.settings.clock.wallMs()),
     keysOf: (machine) =>
       machineKeys(
         {

@@ -165,6 +165,7 @@ export class StandIns {
         bytesOf(channel, await channel.call('stateOutline', id, focus)),
       memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,
+      agenda: () => channel.call('agenda', id),
     };
   }
 

@@ -4,6 +4,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
+import { systemTypes } from '../../shared/index.ts';
 import { partitionMoved } from '../proposals/errors.ts';
 import { isAtVersion } from '../ranges/fence.ts';
 import type { Replicas } from '../state/context.ts';
@@ -18,7 +19,9 @@ export function checkAppendable(
   proposal: Proposal,
 ): void {
   const { systemType, rangeVersion, origin, request } = proposal;
-  if (systemType !== undefined && request === undefined) return;
+  // A step of a service changes the state, so it needs the range like a write.
+  if (systemType !== undefined && systemType !== systemTypes.service && request === undefined)
+    return;
   if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
     throw partitionMoved(partition.id);
   if (origin.kind !== 'peer') return;

@@ -14,6 +14,7 @@ import {
   storedName,
   systemTypes,
 } from '../../shared/index.ts';
+import { noteAgendaChanged } from '../agenda/agenda.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { settleMembershipWaits } from '../membership/changes.ts';
@@ -36,6 +37,7 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState, noteRange } from '../state/ranges.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
+import { machineFailed } from './machine-failed.ts';
 import { enterStage, resumeAfter } from './stages.ts';
 import { trimCache } from './tail-cache.ts';
 
@@ -186,6 +188,7 @@ function applySystem(
       else partition.applying.units.length = 0;
     });
   }
+  if (type === systemTypes.service) return applyServiceStep(replicas, partition, entry);
   if (type !== systemTypes.checkpoint) {
     finish(replicas, partition, [entry], [replicas.owner.applySystemEntry(partition, entry, type)]);
     return undefined;
@@ -204,6 +207,20 @@ function applySystem(
   return waiting.then(() => {
     if (replicas.node.state !== 'closed') finished();
   });
+}
+
+/** @throws APPLY_FAILED */
+function applyServiceStep(
+  replicas: Replicas,
+  partition: Partition,
+  entry: Entry,
+): Promise<void> | undefined {
+  if (partition.machine?.agenda === undefined)
+    throw machineFailed(partition, 'is not the service of defineMachine that has written its log');
+  const entries = skipAlreadyApplied(replicas, partition, [entry]);
+  return deliverPlain(replicas, partition, originalEntries(partition.gaps, entries), () =>
+    finish(replicas, partition, entries, undefined),
+  );
 }
 
 /**
@@ -254,6 +271,7 @@ function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex):
   const { applying } = partition;
   applying.lastApplied = Math.max(applying.lastApplied, index);
   noteChanged(replicas, partition);
+  noteAgendaChanged(replicas, partition);
   settleReads(partition);
   wakeFeeds(partition);
   settleMembershipWaits(replicas, partition);

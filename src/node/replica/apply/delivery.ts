@@ -14,6 +14,7 @@ import {
   payloadDataStart,
   payloadTimestamp,
   payloadType,
+  systemTypes,
 } from '../../shared/index.ts';
 import { applyToLedger } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
@@ -183,6 +184,7 @@ function checkResults(
 
 function emitEntries(replicas: Replicas, committed: readonly CommittedEntry[]): void {
   for (const entry of committed) {
+    if (entry.type === systemTypes.service) continue;
     replicas.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
   }
 }

@@ -1,6 +1,6 @@
 // The error with which a replica stops when its state machine fails.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { Partition } from '../state/partition.ts';
 
 export function machineFailed(
@@ -9,8 +9,12 @@ export function machineFailed(
   cause?: unknown,
   place?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
 ): KommanderError {
+  // A machine that stops its replica on purpose says what to do.
+  const advice = isKommanderError(cause, 'APPLY_FAILED')
+    ? cause.message
+    : 'fix the state machine, then restart the node';
   return new KommanderError(
-    `the state machine of partition ${partitionId} ${what}, and the replica stopped; fix the state machine, then restart the node`,
+    `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${advice}`,
     { code: 'APPLY_FAILED', details: { partitionId, ...place }, cause },
   );
 }

@@ -9,13 +9,18 @@ const defaultTicketMs = 60_000;
 
 /** @returns undefined for a write without a session @throws INVALID_ARGUMENT */
 export function checkedOnce(options: WriteOptions): Once | undefined {
-  const { retry, idempotencyKey, sequence, autoCommit = true, ticketMs } = options;
+  const { retry, idempotencyKey, sequence, autoCommit = true, ticketMs, fingerprint } = options;
   if (retry !== undefined && typeof retry !== 'boolean') throw badArgument('retry', retry);
   if (typeof autoCommit !== 'boolean') throw badArgument('autoCommit', autoCommit);
   if (idempotencyKey !== undefined && !isKey(idempotencyKey))
     throw badArgument('idempotencyKey', `it must be a text of 1 to ${keyBytesMax} bytes`);
   if (sequence !== undefined && (idempotencyKey === undefined || !isWhole(sequence, 0)))
     throw badArgument('sequence', 'it must be a whole number from 0, and needs an idempotencyKey');
+  if (
+    fingerprint !== undefined &&
+    (idempotencyKey === undefined || !(fingerprint instanceof Uint8Array))
+  )
+    throw badArgument('fingerprint', 'it must be a Uint8Array, and needs an idempotencyKey');
   if (ticketMs !== undefined && (autoCommit || !isWhole(ticketMs, 1) || ticketMs > ticketMsMax))
     throw badArgument(
       'ticketMs',
@@ -29,6 +34,7 @@ export function checkedOnce(options: WriteOptions): Once | undefined {
     );
   return {
     idempotencyKey,
+    fingerprint: fingerprint && new Uint8Array(fingerprint),
     sequence: sequence ?? 0,
     ticketMs: autoCommit ? undefined : (ticketMs ?? defaultTicketMs),
   };

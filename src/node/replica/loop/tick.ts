@@ -1,6 +1,7 @@
 // The order of what a tick of the node's timer does for the replicas, while the node is running or
 // closing.
 
+import { tickAgendas } from '../agenda/agenda.ts';
 import { tickComparisons } from '../comparison/schedule.ts';
 import { tickSurveys } from '../lag/surveys.ts';
 import { transferWhileFull, yieldIfStalled } from '../leadership/giving-up.ts';
@@ -44,6 +45,7 @@ export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
   tickSnapshotServes(replicas);
   tickSnapshotReceives(replicas);
   proposeDueCheckpoints(replicas);
+  tickAgendas(replicas);
   tickComparisons(replicas);
   yieldIfStalled(replicas, latenessMs);
   transferWhileFull(replicas);

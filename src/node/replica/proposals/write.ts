@@ -17,6 +17,7 @@ export interface Write extends WaitLimits {
 /** How a write is made to take effect once. */
 export interface Once {
   readonly idempotencyKey: string | undefined;
+  readonly fingerprint: Uint8Array | undefined;
   readonly sequence: number;
   /** Undefined unless it opens a ticket. */
   readonly ticketMs: number | undefined;

@@ -8,6 +8,7 @@ import type { Entry } from '../../../raft/types.ts';
 import type { Peers } from '../../peers/index.ts';
 import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
+import { type Agendas, newAgendas } from './agenda.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { Stall } from './leadership.ts';
@@ -82,6 +83,7 @@ export interface Replicas extends Shared {
   readonly checkpoints: CheckpointSchedule;
   readonly ranges: NodeRanges<Partition>;
   readonly ledgerWork: LedgerWork;
+  readonly agendas: Agendas;
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
   readonly memory: MemoryWatch;
@@ -109,6 +111,7 @@ export function newReplicas(
     checkpoints: newCheckpointSchedule(),
     ranges: newNodeRanges(),
     ledgerWork: newLedgerWork(),
+    agendas: newAgendas(),
     comparisons: newComparisons(),
     memory: newMemoryWatch(),
     lag: newNodeLag(),

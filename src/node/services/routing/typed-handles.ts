@@ -9,12 +9,9 @@ import { resultOf } from '../../../typed/commands/outcome.ts';
 import { copyOf } from '../../../typed/data/copy.ts';
 import { jsonCodec } from '../../../typed/data/json-codec.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
-import {
-  instanceOf,
-  type Machine,
-  type RestorableInstance,
-  refusedArgument,
-} from '../../../typed/machine.ts';
+import type { Instance } from '../../../typed/instance.ts';
+import { instanceOf, type TypedMachine } from '../../../typed/machine.ts';
+import { refusedArgument } from '../../../typed/service/calls.ts';
 import { tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
 import { partitionMoved } from '../../replica/index.ts';
@@ -42,6 +39,8 @@ export interface Owner {
   readonly isMerged: (partitionId: PartitionId) => boolean;
   /** The index up to which that machine has all commands. */
   readonly indexOf: (partitionId: PartitionId) => LogIndex;
+  /** The node's time in milliseconds since 1970. */
+  readonly timeMs: () => number;
   /** @throws INVALID_ARGUMENT this node was not given the machine */
   readonly keysOf: (machine: object) => MachineKeys;
 }
@@ -57,7 +56,7 @@ interface Target extends Pick<Route, 'read' | 'query'> {
 export function typedPartition<State, Command, Result, Queries>(
   owner: Owner,
   partitionId: PartitionId,
-  machine: Machine<State, Command, Result, Queries>,
+  machine: TypedMachine<State, Command, Result, Queries>,
 ): TypedPartition<State, Command, Result, Queries> {
   const { node } = owner;
   const calls = typedCalls(owner, machine, {
@@ -89,7 +88,7 @@ export function typedPartition<State, Command, Result, Queries>(
 export function typedRoute<State, Command, Result, Queries>(
   owner: Owner,
   route: Route,
-  machine: Machine<State, Command, Result, Queries>,
+  machine: TypedMachine<State, Command, Result, Queries>,
 ): TypedRoute<State, Command, Result, Queries> {
   return typedCalls(owner, machine, {
     partitionId: () => route.partitionId,
@@ -102,7 +101,7 @@ export function typedRoute<State, Command, Result, Queries>(
 
 function typedCalls<State, Command, Result, Queries>(
   owner: Owner,
-  machine: Machine<State, Command, Result, Queries>,
+  machine: TypedMachine<State, Command, Result, Queries>,
   target: Target,
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
@@ -159,11 +158,7 @@ function typedCalls<State, Command, Result, Queries>(
   };
 }
 
-function instanceFor(
-  owner: Owner,
-  partitionId: PartitionId,
-  machine: unknown,
-): RestorableInstance<unknown> {
+function instanceFor(owner: Owner, partitionId: PartitionId, machine: unknown): Instance<unknown> {
   const instance = instanceOf(owner.machineOf(partitionId));
   if (instance !== undefined && instance.machine === machine) return instance;
   const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
@@ -177,7 +172,7 @@ function instanceFor(
  * Copies an answer. A part of the state would change in the caller's hands, and a change by the
  * caller would reach only this replica.
  */
-function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): unknown {
+function detached({ checkHeap }: Instance<unknown>, answer: unknown): unknown {
   try {
     return copyOf(answer, checkHeap);
   } catch (error) {
@@ -189,9 +184,9 @@ function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): 
 /** A longer answer is read in pieces, with a look at the heap after each. */
 const answerPieceBytes = 262_144;
 
-async function answerIn(
+export async function answerIn(
   bytes: Uint8Array,
-  checkHeap: RestorableInstance<unknown>['checkHeap'],
+  checkHeap: Instance<unknown>['checkHeap'],
 ): Promise<unknown> {
   const reader = new TableReader(bytes.byteLength);
   function* pieces(): Iterable<Uint8Array> {

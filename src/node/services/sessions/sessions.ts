@@ -130,7 +130,13 @@ function stampedRequest(
   }));
   const ticketMs = once?.ticketMs;
   const kind = ticketMs === undefined ? 'write' : 'prepare';
-  const fingerprint = fingerprintOf(services.replicas, session, { kind, isBatch, commands });
+  const compared =
+    once?.fingerprint === undefined ? commands : [{ type: '', data: once.fingerprint }];
+  const fingerprint = fingerprintOf(services.replicas, session, {
+    kind,
+    isBatch,
+    commands: compared,
+  });
   const id = { session, sequence, stamp, fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
   const hash = to.hash ?? services.cluster.map.entries.get(to.partitionId)?.range?.fromHash;

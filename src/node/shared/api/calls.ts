@@ -51,6 +51,11 @@ export interface WriteOptions extends ReplicateOptions {
    * with this key, on any node, gets the result of the first call.
    */
   readonly idempotencyKey?: string;
+  /**
+   * With `idempotencyKey`: stands for the write when two calls with one key are compared, for data
+   * that differs from call to call. Default: the data.
+   */
+  readonly fingerprint?: Uint8Array;
   /** Lets one key serve many writes in turn, each with a higher number. Default: 0. */
   readonly sequence?: number;
   /** If false, the entries are replicated as with `retry`, but wait for `commit` of the ticket. */

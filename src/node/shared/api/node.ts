@@ -7,7 +7,7 @@ import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
-import type { Machine } from '../../../typed/machine.ts';
+import type { TypedMachine } from '../../../typed/machine.ts';
 import type { BalanceMethods } from './balance.ts';
 import type {
   CommitResult,
@@ -26,6 +26,7 @@ import type { PartitionMethods } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
 import type { MetricMethods } from './metrics.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing.ts';
+import type { ServiceMethods } from './service.ts';
 import type { TicketMethods } from './tickets.ts';
 import type { TypedPartition, TypedRoute } from './typed.ts';
 import type { UpgradeMethods } from './upgrade.ts';
@@ -247,6 +248,7 @@ export interface KommanderNode
     DiagnosisMethods,
     ComparisonMethods,
     MetricMethods,
+    ServiceMethods,
     TicketMethods {
   readonly nodeId: NodeId;
 
@@ -433,12 +435,12 @@ export interface KommanderNode
    */
   partition<State, Command, Result, Queries>(
     partitionId: PartitionId,
-    machine: Machine<State, Command, Result, Queries>,
+    machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedPartition<State, Command, Result, Queries>;
   /** Like `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
   route<State, Command, Result, Queries>(
     key: string | Uint8Array,
-    machine: Machine<State, Command, Result, Queries>,
+    machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedRoute<State, Command, Result, Queries>;
   /** Writes and reads by key on any node, across splits and moves. @throws INVALID_ARGUMENT */
   route(key: string | Uint8Array): Route;

@@ -1,5 +1,6 @@
 // Types of the library's own log entries. They start with "_", which applications cannot use.
 
+import { serviceStepType } from '../../../ports/service-steps.ts';
 import type { Entry } from '../../../raft/types.ts';
 
 export const systemTypes = {
@@ -17,6 +18,8 @@ export const systemTypes = {
   range: '_range',
   /** A step of a session or ticket: an encoded `LedgerEntry`. */
   ledger: '_ledger',
+  /** A step of a service, which the state machine applies: an encoded `ServiceStep`. */
+  service: serviceStepType as typeof serviceStepType,
   /** Asks the leader to change members (`cluster/membership-changes.ts`). Never in a log. */
   membership: '_membership',
   /** Asks the leader for members and caught-up learners (`members-answer.ts`). Never in a log. */

@@ -1,0 +1,281 @@
+// The handle of a service. It parses the input, routes the call by its key, and turns a failed
+// command into a rejection. During a deployment, a call has the input of each version that its
+// partition may be in.
+
+import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { resultOf } from '../../../typed/commands/outcome.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import type { Answer } from '../../../typed/service/answering.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import { type Call, callType, encodeCall, encodeRequest } from '../../../typed/service/formats.ts';
+import type { Operation } from '../../../typed/service/operations.ts';
+import { type Parsed, parsed } from '../../../typed/service/schema.ts';
+import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
+import type { CallOptions, ReadOptions, Route, WriteOptions } from '../../shared/index.ts';
+import { checkedOptions } from '../../shared/index.ts';
+import type { MachineKeys } from './machine-keys.ts';
+import { answerIn, type Owner } from './typed-handles.ts';
+
+/** One service on one node. */
+export interface ServiceAccess {
+  readonly owner: Owner;
+  readonly keys: MachineKeys;
+  readonly versions: Versions;
+  /** The partitions that are known to run the newest version. No partition goes back. */
+  readonly switched: Set<PartitionId>;
+}
+
+interface Method {
+  readonly access: ServiceAccess;
+  readonly kind: 'commands' | 'queries';
+  readonly name: string;
+  readonly operation: Operation;
+  /** From this version on, the input of the newest version fits. */
+  readonly sameSince: number;
+}
+
+const accesses = new WeakMap<Owner, WeakMap<object, ServiceAccess>>();
+const handles = new WeakMap<ServiceAccess, object>();
+
+/** @throws INVALID_ARGUMENT */
+export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
+  const ofOwner = accesses.get(owner) ?? new WeakMap<object, ServiceAccess>();
+  const known = ofOwner.get(machine as object);
+  if (known !== undefined) return known;
+  const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
+  if (definition?.commands === undefined)
+    throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
+  const keys = owner.keysOf(machine as object);
+  const access = {
+    owner,
+    keys,
+    versions: versionsOf(definition),
+    switched: new Set<PartitionId>(),
+  };
+  accesses.set(owner, ofOwner.set(machine as object, access));
+  return access;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function serviceHandle(owner: Owner, machine: unknown): object {
+  const access = accessTo(owner, machine);
+  const handle = handles.get(access) ?? newHandle(access);
+  handles.set(access, handle);
+  return handle;
+}
+
+function newHandle(access: ServiceAccess): object {
+  const methodsOf = (kind: Method['kind']): Method[] =>
+    Array.from(access.versions.newest[kind], ([name, operation]) => {
+      return { access, kind, name, operation, sameSince: sameSince(access.versions, kind, name) };
+    });
+  const commands = methodsOf('commands').map((method) => {
+    const call = (given: unknown, options?: CallOptions) => write(method, given, options);
+    const attempt: typeof call = (given, options) => attempted(call(given, options));
+    return [method.name, Object.assign(call, { attempt })];
+  });
+  const queries = methodsOf('queries').map((method) => [
+    method.name,
+    (given: unknown, options?: ReadOptions) => read(method, given, options),
+  ]);
+  return Object.freeze(Object.fromEntries([...commands, ...queries]));
+}
+
+const retried: WriteOptions = { retry: true };
+
+async function write(
+  method: Method,
+  given: unknown,
+  callOptions: CallOptions | undefined,
+): Promise<unknown> {
+  const { access, operation } = method;
+  const options = checkedOptions<CallOptions>(callOptions);
+  const parsing = parsedInput(operation, given);
+  const { value: input } = isThenable(parsing) ? await parsing : parsing;
+  const key = valid(() => keyOf(operation, input));
+  const placing = access.keys.whenPlaced(options);
+  if (placing !== undefined) await placing;
+  const route = routeOf(method, key);
+  const call = isSettled(method, route)
+    ? sameCall(method, key, input)
+    : await mixedCall(method, { route, key, given, input, options });
+  const data = valid(() => encodeCall(call));
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence } = options;
+  const fingerprint = idempotencyKey === undefined ? undefined : fingerprintOf(call, given, input);
+  const all = { timeoutMs, signal, retry, idempotencyKey, sequence, fingerprint } as WriteOptions;
+  const commit = await route.replicate(callType, data, callOptions === undefined ? retried : all);
+  return resultOf(commit.result);
+}
+
+/**
+ * A repetition may reach a node with another version, or get other defaults from its schema. So
+ * two calls are compared by what the caller has given.
+ */
+function fingerprintOf({ name }: Call, given: unknown, input: unknown): Uint8Array {
+  const call = { name, key: '', firstVersion: 1, lastVersion: 1 };
+  try {
+    return encodeCall({ ...call, inputs: [given] });
+  } catch {
+    // The schema has made data of something that is none.
+    return encodeCall({ ...call, inputs: [input] });
+  }
+}
+
+async function attempted(result: Promise<unknown>): Promise<unknown> {
+  try {
+    return { refusal: undefined, result: await result };
+  } catch (error) {
+    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+    return { refusal: error.details.refusal, details: error.cause };
+  }
+}
+
+/** How often a query of all partitions begins again because their ranges have changed. */
+const roundsMax = 8;
+
+async function read(
+  method: Method,
+  given: unknown,
+  readOptions: ReadOptions | undefined,
+): Promise<unknown> {
+  const { access, name, operation } = method;
+  const { keys } = access;
+  const options = checkedOptions<ReadOptions>(readOptions);
+  const { value: input } = await parsedInput(operation, given);
+  const key = valid(() => keyOf(operation, input));
+  await keys.whenPlaced(options);
+  const askAt = async (route: Route): Promise<unknown> => {
+    const call = isSettled(method, route)
+      ? sameCall(method, key, input)
+      : await mixedCall(method, { route, key, given, input, options });
+    const { partitionId, answer } = await ask(access, route, call, options);
+    if (answer.length > 1) return answer[1];
+    throw versionFailure({ name, partitionId, version: answer[0] }).toError(false);
+  };
+  const combine = operation.options?.combine;
+  if (combine === undefined) return askAt(routeOf(method, key));
+  for (let round = 1; ; round++) {
+    const ranges = keys.ranges();
+    const parts = await Promise.all(ranges.map(({ fromHash }) => askAt(keys.routeAt(fromHash))));
+    // Each part was read under the range that this node's map had for it then.
+    if (JSON.stringify(keys.ranges()) === JSON.stringify(ranges)) return combine(parts, input);
+    if (round === roundsMax) throw keepsMoving(ranges[0]?.partitionId ?? 0);
+  }
+}
+
+/** Sends a query to the partition at the end of a route. */
+export async function ask(
+  { owner }: ServiceAccess,
+  route: Route,
+  call: Call,
+  options: ReadOptions,
+): Promise<{ readonly partitionId: PartitionId; readonly answer: Answer }> {
+  const request = valid(() => encodeRequest(call, owner.timeMs()));
+  const { partitionId, answer } = await route.query(request, options);
+  const machine = owner.isMerged(partitionId) ? undefined : owner.machineOf(partitionId);
+  return {
+    partitionId,
+    answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as Answer,
+  };
+}
+
+/** @throws INVALID_ARGUMENT */
+function routeOf({ access: { keys, versions }, name, operation }: Method, key: string): Route {
+  const isPartial =
+    operation.options?.key === undefined &&
+    keys.ranges().length > 1 &&
+    [...versions.newest.commands.values()].some(({ options }) => options?.key !== undefined);
+  if (!isPartial) return keys.route(key);
+  throw invalidArgument(
+    'machine',
+    `${name} has no key, but the state is spread over several partitions; give it a key`,
+  );
+}
+
+/** Whether the input of the newest version fits every version that the partition may be in. */
+function isSettled({ access: { versions, switched }, sameSince }: Method, route: Route): boolean {
+  return sameSince === versions.oldest.number || switched.has(route.partitionId);
+}
+
+function sameCall({ access, name, sameSince }: Method, key: string, input: unknown): Call {
+  const lastVersion = access.versions.newest.number;
+  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input] };
+}
+
+interface Pending {
+  readonly route: Route;
+  readonly key: string;
+  readonly given: unknown;
+  readonly input: unknown;
+  readonly options: CallOptions;
+}
+
+/**
+ * Asks the partition for its version, and parses the input for it and for all later ones.
+ * @throws MACHINE_VERSION
+ */
+async function mixedCall(method: Method, pending: Pending): Promise<Call> {
+  const { access, kind, name } = method;
+  const { route, key, given, input } = pending;
+  const { all, newest } = access.versions;
+  const version = await versionAt(access, pending);
+  if (version >= method.sameSince) return sameCall(method, key, input);
+  const refusal = (): Error =>
+    versionFailure({ name, partitionId: route.partitionId, version }).toError(false);
+  const inputs: unknown[] = [];
+  for (const { number, [kind]: operations } of all.filter((each) => each.number >= version)) {
+    const operation = operations.get(name);
+    if (operation === undefined) throw refusal();
+    try {
+      inputs.push(
+        number >= method.sameSince ? input : (await parsed(operation.options?.input, given)).value,
+      );
+    } catch (cause) {
+      throw Object.assign(refusal(), { cause });
+    }
+  }
+  if (inputs.length <= newest.number - version) throw refusal();
+  return { name, key, firstVersion: version, lastVersion: newest.number, inputs };
+}
+
+async function versionAt(access: ServiceAccess, { route, options }: Pending): Promise<number> {
+  const { timeoutMs, signal } = options;
+  const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
+  const { partitionId, answer } = await ask(access, route, call, {
+    timeoutMs,
+    signal,
+  } as ReadOptions);
+  if (answer[0] >= access.versions.newest.number) access.switched.add(partitionId);
+  return answer[0];
+}
+
+/** @throws INVALID_ARGUMENT */
+function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
+  const parsing = valid(() => parsed(options?.input, given));
+  return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
+}
+
+/** @throws INVALID_ARGUMENT */
+function valid<Value>(make: () => Value): Value {
+  try {
+    return make();
+  } catch (cause) {
+    return refuseInput(cause);
+  }
+}
+
+function refuseInput(cause: unknown): never {
+  throw refusedArgument('input', cause);
+}
+
+function keepsMoving(partitionId: PartitionId): KommanderError {
+  const reason = `its ranges changed during each of ${roundsMax} attempts to ask all partitions`;
+  return new KommanderError(`the service was not read, because ${reason}; try again`, {
+    code: 'PARTITION_BUSY',
+    details: { partitionId, reason },
+  });
+}

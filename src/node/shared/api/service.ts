@@ -1,0 +1,61 @@
+// The public types of a service's handle, which has one method for each command and query.
+
+import type { AnswerOf, GivenOf, RefusalOf, ResultOf } from '../../../typed/service/service.ts';
+import type { ReadOptions, WriteOptions } from './calls.ts';
+
+/** `retry` is on by default. */
+export type CallOptions = Pick<
+  WriteOptions,
+  'timeoutMs' | 'signal' | 'retry' | 'idempotencyKey' | 'sequence'
+>;
+
+/** The result of a command, or one of its refusals. */
+export type Attempt<Command> =
+  | { readonly refusal: undefined; readonly result: ResultOf<Command> }
+  | RefusalOf<Command>;
+
+type Arguments<Operation, Options> =
+  undefined extends GivenOf<Operation>
+    ? [input?: GivenOf<Operation>, options?: Options]
+    : [input: GivenOf<Operation>, options?: Options];
+
+export interface CommandMethod<Command> {
+  /**
+   * Runs the command in the partition that owns its key, from any node. The command takes effect
+   * once, even if the leader fails.
+   *
+   * @throws INVALID_ARGUMENT the schema has refused the input; nothing was written
+   * @throws COMMAND_REFUSED the command has called `refuse`
+   * @throws COMMAND_FAILED the command has thrown
+   * @throws MACHINE_VERSION the partition does not run a version with this command yet
+   * @throws as `replicate`
+   */
+  (...given: Arguments<Command, CallOptions>): Promise<ResultOf<Command>>;
+  /** The same, but a refusal is a result and not an error. */
+  attempt(...given: Arguments<Command, CallOptions>): Promise<Attempt<Command>>;
+}
+
+/** @throws INVALID_ARGUMENT, MACHINE_VERSION, REQUEST_REFUSED the query has thrown */
+export type QueryMethod<Query> = (
+  ...given: Arguments<Query, Omit<ReadOptions, 'key'>>
+) => Promise<AnswerOf<Query>>;
+
+type Methods<Commands, Queries> = {
+  readonly [Name in keyof Commands]: CommandMethod<Commands[Name]>;
+} & { readonly [Name in keyof Queries]: QueryMethod<Queries[Name]> };
+
+/** The handle of a service, for example `ServiceHandle<typeof shows>`. */
+export type ServiceHandle<
+  Service extends { readonly commands: unknown; readonly queries: unknown },
+> = Methods<Service['commands'], Service['queries']>;
+
+export interface ServiceMethods {
+  /**
+   * The commands and queries of a service, as methods.
+   *
+   * @throws INVALID_ARGUMENT this node was not given the machine, or it has no `commands`
+   */
+  service<Service extends { readonly commands: unknown; readonly queries: unknown }>(
+    machine: Service,
+  ): ServiceHandle<Service>;
+}

@@ -1,0 +1,29 @@
+// How a node drives a service of `defineMachine`. The machine says what is due, and the leader
+// appends a step, which every replica gives to `apply` like a command.
+
+import { type Codec, variant, versioned, whole } from '../base/codec.ts';
+
+/** What a replica's state and this node's code ask of the partition's leader. */
+export interface Agenda {
+  /** The version of the state; 0 until an entry has chosen one. */
+  readonly version: number;
+  /** The versions that this node has the code of, both inclusive. */
+  readonly oldestVersion: number;
+  readonly newestVersion: number;
+  /** When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it. */
+  readonly dueMs: number | undefined;
+}
+
+export type ServiceStep =
+  /** Migrates the state, unless it has this version or a later one. */
+  | { readonly kind: 'switch'; readonly version: number }
+  /** Fires the first timers that are due at the time of the entry. */
+  | { readonly kind: 'fire' };
+
+/** The type of the entry. Earlier releases stop at it. */
+export const serviceStepType = '_service';
+
+export const serviceStepCodec: Codec<ServiceStep> = versioned(
+  1,
+  variant<ServiceStep>({ switch: { version: whole }, fire: {} }),
+);

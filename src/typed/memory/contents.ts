@@ -1,0 +1,96 @@
+// Everything that a typed machine keeps in memory for a range of keys, and how it is begun,
+// migrated, split and merged.
+
+import { invalidOption } from '../../base/errors.ts';
+import { isObject } from '../../base/plain-object.ts';
+import type { KeyRange } from '../../ports/state-machine.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { firstHeader, type Header, mergedHeader, splitHeader } from '../service/header.ts';
+import { type Version, type Versions, versionAt, versionsBetween } from '../service/versions.ts';
+import { JournalList } from './journal-list.ts';
+import { mapsOf, rangesOf } from './keyed.ts';
+import { TimerHeap } from './timer-heap.ts';
+
+export interface Contents {
+  state: object;
+  header: Header;
+  readonly timers: TimerHeap;
+  readonly journal: JournalList;
+}
+
+export function contentsOf(state: object, header: Header = firstHeader()): Contents {
+  return { state, header, timers: new TimerHeap(), journal: new JournalList() };
+}
+
+/** The version whose code fits a state with this header. @throws APPLY_FAILED */
+export function versionOf(versions: Versions, { version }: Header): Version {
+  return version === 0 ? versions.newest : versionAt(versions, version);
+}
+
+/** @throws INVALID_OPTION */
+export function initialState(version: Version): object {
+  return checkedState(version, 'initial', version.definition.initial());
+}
+
+/** @throws INVALID_OPTION, and what a migration throws */
+export function migrate(versions: Versions, contents: Contents, to: number): void {
+  for (const version of versionsBetween(versions, contents.header.version, to)) {
+    const { migrate: step } = version.definition;
+    const state = typeof step === 'function' ? step(contents.state) : undefined;
+    contents.state = checkedState(version, 'migrate', state ?? contents.state);
+    contents.header.version = version.number;
+  }
+}
+
+function checkedState({ definition }: Version, option: string, state: unknown): object {
+  if (!isObject(state))
+    throw invalidOption(option, 'of a machine must return an object, such as { total: 0 }');
+  if (definition.keyed === true) mapsOf(state);
+  return state;
+}
+
+/** The part in `range`, or with `isRest` all that is outside it. `contents` does not change. */
+export function partOf(
+  versions: Versions,
+  contents: Contents,
+  part: { readonly range: KeyRange; readonly isRest: boolean },
+): Contents {
+  const keeps = (key: string | Uint8Array): boolean => part.range.has(key) !== part.isRest;
+  const timers = new TimerHeap();
+  for (const timer of contents.timers.heap) if (keeps(timer.key)) timers.set(timer);
+  return {
+    state: rangesAt(versions, contents).split(contents.state, keeps),
+    header: splitHeader(contents.header, part),
+    timers,
+    journal: new JournalList(contents.journal.records.filter(({ key }) => keeps(key))),
+  };
+}
+
+/** Uses up both sides, of which the one with the earlier version is migrated first. */
+export function merged(
+  versions: Versions,
+  [target, source]: readonly [Contents, Contents],
+  merge: { readonly range: KeyRange; readonly sourceIndex: LogIndex },
+): Contents {
+  const header = mergedHeader(target.header, source.header, merge);
+  const used = [target, source].filter((side) => side.header.version > 0);
+  for (const side of used) migrate(versions, side, header.version);
+  // A side without a version has had no command, and its state depends on this node's code.
+  const [first = target, second] = used;
+  if (second !== undefined)
+    rangesAt(versions, first).merge(first.state, second.state, merge.sourceIndex);
+  for (const timer of source.timers.heap) target.timers.set(timer);
+  const records = target.journal.records.concat(source.journal.records);
+  records.sort((one, other) => one.position - other.position);
+  return { state: first.state, header, timers: target.timers, journal: new JournalList(records) };
+}
+
+function rangesAt(
+  versions: Versions,
+  { header }: Contents,
+): NonNullable<ReturnType<typeof rangesOf>> {
+  const { definition, number } = versionOf(versions, header);
+  const ranges = rangesOf(definition);
+  if (ranges === undefined) throw new Error(`version ${number} cannot be split or merged`);
+  return ranges;
+}

@@ -1,0 +1,45 @@
+// Splits and merges a state with the option `keyed`: a Map by the keys of the commands, or an object
+// of such Maps.
+
+import { types } from 'node:util';
+import { invalidOption } from '../../base/errors.ts';
+import type { AnyDefinition } from '../definition.ts';
+
+type Keyed = Map<string, unknown>;
+type Ranges = Required<Pick<AnyDefinition, 'split' | 'merge'>>;
+
+/** The definition's `split` and `merge`, or those that `keyed` stands for. */
+export function rangesOf({ keyed, split, merge }: AnyDefinition): Ranges | undefined {
+  return keyed === true ? keyedRanges : split && merge && { split, merge };
+}
+
+/** @throws INVALID_OPTION */
+export function mapsOf(state: object): [name: string, map: Keyed][] {
+  if (types.isMap(state)) return [['', state as Keyed]];
+  const fields = Object.entries(state);
+  const [odd] = fields.find(([, value]) => !types.isMap(value)) ?? [];
+  if (odd === undefined) return fields;
+  throw invalidOption(
+    'keyed',
+    `needs a state that is a Map or has only Maps, but "${odd}" is none; give split and merge instead`,
+  );
+}
+
+const keyedRanges: Ranges = {
+  split(state, keeps) {
+    const parts = mapsOf(state).map(([name, map]) => {
+      const part: Keyed = new Map();
+      for (const [key, value] of map) if (keeps(String(key))) part.set(key, value);
+      return [name, part] as const;
+    });
+    return types.isMap(state) ? (parts[0]?.[1] as Keyed) : Object.fromEntries(parts);
+  },
+  merge(state, other) {
+    const own = new Map(mapsOf(state));
+    for (const [name, map] of mapsOf(other)) {
+      const target = own.get(name);
+      if (target === undefined) Object.assign(state, { [name]: map });
+      else for (const [key, value] of map) target.set(key, value);
+    }
+  },
+};

@@ -1,0 +1,216 @@
+// The store of a typed machine whose state is in memory. It writes, reads, hashes and measures the
+// contents. In a plain version, the snapshot and the digest are those of the state alone.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import type { CommittedEntry, MemoryUse, SnapshotData } from '../../ports/state-machine.ts';
+import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
+import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
+import type { JournalRecord, ServiceStore, StoreMethods } from '../service/store.ts';
+import { otherKind, type Version, type Versions, versionAt } from '../service/versions.ts';
+import { decodeFocus } from '../state/outline.ts';
+import { codecStore, type StateStore, tableStore } from '../state/state-store.ts';
+import {
+  type Contents,
+  contentsOf,
+  initialState,
+  merged,
+  migrate,
+  partOf,
+  versionOf,
+} from './contents.ts';
+import { JournalList } from './journal-list.ts';
+import { rangesOf } from './keyed.ts';
+import { encodeSections, type Pieces, readSections } from './sections.ts';
+import { type HeapTimer, TimerHeap } from './timer-heap.ts';
+
+/** The first section of a snapshot. */
+interface Kept {
+  readonly header: Header;
+  readonly timers: HeapTimer[];
+  readonly journal: JournalRecord[];
+}
+
+/**
+ * A new state is encoded on trial after 1, 2, 4, … commands, up to this number. A state that cannot
+ * be stored thus fails in the application's first test, and not at its first checkpoint.
+ */
+const trialCountMax = 64;
+
+export class MemoryStore implements ServiceStore {
+  readonly isAtomic = false;
+  readonly methods: StoreMethods;
+  readonly #versions: Versions;
+  #contents: Contents;
+  /** For the state, in the way of its version, and for the first section. */
+  #states: StateStore<object>;
+  readonly #kept: StateStore<Kept>;
+  /** The commands applied since the state was created or restored. */
+  #appliedCount = 0;
+  #isNew = true;
+
+  /** @throws INVALID_OPTION the initial state cannot be stored */
+  constructor(versions: Versions) {
+    const { oldest, newest, all } = versions;
+    const version = oldest.isPlain ? oldest : newest;
+    const isCompared = all.every(({ definition }) => definition.compare !== false);
+    this.#versions = versions;
+    this.#states = statesOf(version);
+    this.#kept = tableStore(isCompared);
+    // The state is copied, because `initial` may return objects that all partitions would share.
+    const state = this.#states.first(initialState(version));
+    this.#contents = contentsOf(state, firstHeader(oldest.isPlain ? 1 : 0));
+    this.methods = {
+      snapshot: () => this.#bytes(this.#contents, 'snapshot'),
+      restore: (data) => this.#restore(data),
+      memoryUse: () => this.#memoryUse(),
+      ...(isCompared && {
+        stateDigest: () => this.#digest(),
+        stateOutline: (focus) => lettingGo(this.#states.outline(this.state, decodeFocus(focus))),
+      }),
+      ...(rangesOf(newest.definition) && {
+        snapshotRange: (range) =>
+          this.#bytes(partOf(versions, this.#contents, { range, isRest: false }), 'partBytes'),
+        restoreRange: async (range, data, sourceIndex = 0) => {
+          const other = data && (await this.#read(data, 'partIn'));
+          const rest = partOf(versions, this.#contents, { range, isRest: true });
+          this.#replace(other ? merged(versions, [rest, other], { range, sourceIndex }) : rest);
+        },
+      }),
+    };
+  }
+
+  get state(): object {
+    return this.#contents.state;
+  }
+
+  get header(): Header {
+    return this.#contents.header;
+  }
+
+  get timers(): TimerHeap {
+    return this.#contents.timers;
+  }
+
+  get journal(): JournalList {
+    return this.#contents.journal;
+  }
+
+  applying(
+    entries: readonly CommittedEntry[],
+    outcomeOf: (entry: CommittedEntry) => unknown,
+  ): unknown[] {
+    this.#noteChange();
+    return entries.map((entry) => {
+      const outcome = outcomeOf(entry);
+      const count = ++this.#appliedCount;
+      if (this.#isNew && count <= trialCountMax && Number.isInteger(Math.log2(count)))
+        this.#states.tryOut(this.state);
+      return outcome;
+    });
+  }
+
+  running<Result>(_sources: unknown, run: () => Result): Result {
+    return run();
+  }
+
+  reading<Result>(_context: unknown, read: () => Result): Result {
+    return read();
+  }
+
+  switchTo(version: Version): void {
+    const contents = this.#contents;
+    this.#states = statesOf(version);
+    if (contents.header.version > 0) migrate(this.#versions, contents, version.number);
+    else contents.state = this.#states.first(initialState(version));
+    contents.header.version = version.number;
+    this.#states.tryOut(contents.state);
+  }
+
+  #replace(contents: Contents): void {
+    if (contents.header.version !== this.header.version)
+      this.#states = statesOf(versionOf(this.#versions, contents.header));
+    this.#noteChange();
+    this.#contents = contents;
+  }
+
+  #noteChange(): void {
+    this.#states.noteChange();
+    this.#kept.noteChange();
+  }
+
+  #isPlain({ version }: Header): boolean {
+    return version === 1 && this.#versions.oldest.isPlain;
+  }
+
+  /** A state without a version is left out, because it depends on this node's code. */
+  #bytes(contents: Contents, how: 'snapshot' | 'partBytes'): Pieces {
+    const { header, state } = contents;
+    const stateBytes = (): Pieces => (header.version === 0 ? [] : this.#states[how](state));
+    if (this.#isPlain(header)) return stateBytes();
+    return lettingGo(encodeSections(this.#kept[how](keptOf(contents)), stateBytes));
+  }
+
+  /** There is no state meanwhile, so that the old and the new state are never both held. */
+  async #restore(data: SnapshotData): Promise<void> {
+    this.#appliedCount = 0;
+    this.#isNew = false;
+    this.#replace(contentsOf(undefined as never, this.header));
+    this.#contents = await this.#read(data, 'restore');
+  }
+
+  async #read(data: SnapshotData, how: 'restore' | 'partIn'): Promise<Contents> {
+    const sections = await readSections(data);
+    const kept = sections.first && (await this.#kept[how](sections.first));
+    if (kept === undefined && !versionAt(this.#versions, 1).isPlain) throw otherKind('without');
+    const header = kept === undefined ? firstHeader(1) : checkedHeader(kept?.header);
+    if (kept !== undefined && this.#isPlain(header)) throw otherKind('with');
+    if (kept !== undefined && ![kept.timers, kept.journal].every(Array.isArray))
+      throw new MalformedBytesError('the timers or the journal of a service are not lists');
+    const timers = new TimerHeap(kept?.timers);
+    await finishedInTurns(timers.indexing());
+    const version = versionOf(this.#versions, header);
+    const states = statesOf(version);
+    if (how === 'restore') this.#states = states;
+    const state =
+      header.version === 0
+        ? states.first(initialState(version))
+        : await states[how](sections.second());
+    return { state, header, timers, journal: new JournalList(kept?.journal) };
+  }
+
+  #digest(): Iterable<Uint8Array> | undefined {
+    const { header } = this;
+    const ofState = header.version === 0 ? [] : this.#states.digest(this.state);
+    if (ofState === undefined) return undefined;
+    const ofKept = this.#isPlain(header) ? [] : this.#kept.digest(keptOf(this.#contents));
+    return lettingGo(joined(ofKept ?? [], ofState));
+  }
+
+  #memoryUse(): MemoryUse {
+    const count = this.#appliedCount;
+    const use = this.#states.memoryUse(this.state, count);
+    if (this.#isPlain(this.header)) return use;
+    const isRestoring = (this.state as object | undefined) === undefined;
+    const kept = this.#kept.memoryUse(isRestoring ? undefined : keptOf(this.#contents), count);
+    const spares = [use.spareHeapBytes, kept.spareHeapBytes, this.timers.growthBytes(count)];
+    return {
+      stateBytes:
+        use.stateBytes === undefined ? undefined : use.stateBytes + (kept.stateBytes ?? 0),
+      spareHeapBytes: Math.max(...spares.map((bytes) => bytes ?? 0)),
+      imminentHeapBytes: Math.max(use.imminentHeapBytes ?? 0, kept.imminentHeapBytes ?? 0),
+    };
+  }
+}
+
+function statesOf({ definition: { stateCodec, compare } }: Version): StateStore<object> {
+  return stateCodec === undefined ? tableStore(compare !== false) : codecStore(stateCodec, compare);
+}
+
+function keptOf({ header, timers, journal }: Contents): Kept {
+  return { header, timers: timers.heap, journal: journal.records };
+}
+
+function* joined(first: Iterable<Uint8Array>, second: Iterable<Uint8Array>): Steps {
+  yield* first;
+  yield* second;
+}

@@ -1,0 +1,84 @@
+// The timers of a state in memory: a binary heap, and an index by key and id. The heap is part of
+// the snapshot, so all replicas have the same one; the index is rebuilt from it.
+
+import { growthBytesOf } from '../data/growth.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
+import type { Timer, TimerTable } from '../service/store.ts';
+
+/** Invariant: `heap[timer.at] === timer`. */
+export interface HeapTimer extends Timer {
+  at: number;
+}
+
+export class TimerHeap implements TimerTable {
+  readonly heap: HeapTimer[];
+  readonly #bySlot = new Map<string, HeapTimer>();
+
+  /** A heap that is not empty needs `indexing`. */
+  constructor(heap: HeapTimer[] = []) {
+    this.heap = heap;
+  }
+
+  *indexing(): Steps {
+    for (const timer of this.heap) {
+      this.#bySlot.set(slotOf(timer.key, timer.id), timer);
+      if (this.#bySlot.size % stepWork === 0) yield pause;
+    }
+  }
+
+  /** The heap that the index may need at once when it grows. */
+  growthBytes(commandCount: number): number {
+    return growthBytesOf(this.#bySlot, commandCount);
+  }
+
+  set({ key, id, dueMs, command, input }: Timer): void {
+    const slot = slotOf(key, id);
+    const at = this.#bySlot.get(slot)?.at ?? this.heap.length;
+    const timer = { key, id, dueMs, command, input, at };
+    this.#bySlot.set(slot, timer);
+    this.#settle(timer, at);
+  }
+
+  delete(key: string, id: string): void {
+    const slot = slotOf(key, id);
+    const timer = this.#bySlot.get(slot);
+    if (timer === undefined) return;
+    this.#bySlot.delete(slot);
+    const last = this.heap.pop() as HeapTimer;
+    if (last !== timer) this.#settle(last, timer.at);
+  }
+
+  first(): Timer | undefined {
+    return this.heap[0];
+  }
+
+  /** Puts a timer into the free place `from`, and moves it up or down to where it belongs. */
+  #settle(timer: HeapTimer, from: number): void {
+    const { heap } = this;
+    let at = from;
+    for (;;) {
+      const [parent, left, right] = [
+        at > 0 ? heap[(at - 1) >> 1] : undefined,
+        heap[2 * at + 1],
+        heap[2 * at + 2],
+      ];
+      const child = left && right && isBefore(right, left) ? right : left;
+      const isUp = parent !== undefined && isBefore(timer, parent);
+      const other = isUp ? parent : child && isBefore(child, timer) ? child : undefined;
+      if (other === undefined) break;
+      heap[at] = other;
+      [other.at, at] = [at, other.at];
+    }
+    heap[at] = timer;
+    timer.at = at;
+  }
+}
+
+function slotOf(key: string, id: string): string {
+  return `${key.length}:${key}${id}`;
+}
+
+function isBefore(one: Timer, other: Timer): boolean {
+  if (one.dueMs !== other.dueMs) return one.dueMs < other.dueMs;
+  return one.key === other.key ? one.id < other.id : one.key < other.key;
+}

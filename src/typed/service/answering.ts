@@ -1,0 +1,57 @@
+// Answers a query from one replica's state, with the code of the partition's version.
+
+import { types } from 'node:util';
+import { watch } from '../../base/thenables.ts';
+import { jsonCodec } from '../data/json-codec.ts';
+import { dataCodec } from '../table/data-codec.ts';
+import type { Replica } from './applying.ts';
+import { decodeRequest, inputAt } from './formats.ts';
+import type { Operation } from './operations.ts';
+import { type Parsed, parsed } from './schema.ts';
+import { type Version, versionAt } from './versions.ts';
+
+/** The answer to a call: the partition's version, and what the query has returned if it ran. */
+export type Answer = readonly [version: number, answer?: unknown];
+
+/** The library's own queries. The names of the application's cannot begin with `_`. */
+const ownQueries = new Map<string, (replica: Replica, input: unknown) => unknown>([
+  ['_version', () => undefined],
+]);
+
+/** Throws what the query throws, or that there is no such query. */
+export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {
+  const { versions, store } = replica;
+  const { version: number, timeMs: logMs } = store.header;
+  const version = number === 0 ? versions.newest : versionAt(versions, number);
+  const request = decodeRequest(bytes);
+  if (request === undefined) return dataCodec.encode(answerToJson(replica, version, bytes));
+  const { call, timeMs } = request;
+  const own = ownQueries.get(call.name);
+  if (own !== undefined) return dataCodec.encode([version.number, own(replica, call.inputs[0])]);
+  const query = version.queries.get(call.name);
+  if (
+    query === undefined ||
+    version.number < call.firstVersion ||
+    version.number > call.lastVersion
+  )
+    return dataCodec.encode([version.number]);
+  const input = inputAt(call, version.number);
+  return dataCodec.encode([version.number, read(replica, query, input, Math.max(logMs, timeMs))]);
+}
+
+/** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */
+function answerToJson(replica: Replica, { queries }: Version, bytes: Uint8Array): unknown {
+  const { name, argument } = (jsonCodec.decode(bytes) ?? {}) as Record<string, unknown>;
+  const query = typeof name === 'string' ? queries.get(name) : undefined;
+  if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
+  const input = parsed(query.options?.input, argument);
+  if (!types.isPromise(input))
+    return read(replica, query, (input as Parsed).value, replica.store.header.timeMs);
+  watch(input, () => {});
+  throw new Error('its schema is asynchronous, which only node.service() can wait for');
+}
+
+function read({ store }: Replica, query: Operation, input: unknown, timeMs: number): unknown {
+  const context = { timeMs };
+  return store.reading(context, () => query(store.state, input, context as never));
+}

@@ -1,0 +1,216 @@
+// Applies one entry to a typed machine: a command, a switch to a later version, or the firing of
+// due timers. The code that runs is that of the partition's version.
+
+import { decode } from '../../base/codec.ts';
+import { FreeKommanderError } from '../../base/errors.ts';
+import { serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
+import type { CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { copiedResult, failureAt, outcomeOf } from '../commands/commands.ts';
+import { causeIn, keptCause } from '../commands/kept-cause.ts';
+import { type Bug, Failure } from '../commands/outcome.ts';
+import { reasonOf } from '../commands/thrown.ts';
+import type { AnyDefinition } from '../definition.ts';
+import type { Instance } from '../instance.ts';
+import { commandIn } from './calls.ts';
+import { Context, type Occasion, Refused } from './context.ts';
+import {
+  type Call,
+  callType,
+  commandType,
+  decodeCall,
+  decodeValue,
+  encodeValue,
+  inputAt,
+} from './formats.ts';
+import { addRecord } from './journal.ts';
+import type { ServiceStore } from './store.ts';
+import { otherKind, type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
+
+/** One replica of a typed machine. */
+export interface Replica {
+  readonly versions: Versions;
+  readonly store: ServiceStore;
+  readonly instance: Instance<object>;
+}
+
+/** The timers that one entry fires. Other writes get their turn before the next such entry. */
+export const firedCountMax = 256;
+
+/** @returns the entry's result or failure @throws what must stop the replica */
+export function applyEntry(replica: Replica, entry: CommittedEntry): unknown {
+  const { versions, store } = replica;
+  if (entry.type === serviceStepType) return applyStep(replica, entry);
+  // Only a plain version writes such entries before the first switch.
+  const number = store.header.version || (entry.type === commandType ? 1 : 0);
+  const version = number === 0 ? undefined : versionAt(versions, number);
+  if (version?.isPlain) return plainOutcome(replica, version, entry);
+  if (store.header.version === 0 && version !== undefined) throw otherKind('without');
+  if (entry.type !== callType) return plainOutcome(replica, version ?? versions.newest, entry);
+  let call: Call;
+  try {
+    call = decodeCall(entry.data);
+  } catch (error) {
+    const { definition } = version ?? versions.newest;
+    return failureAt('entry', error, { definition, instance: replica.instance, entry });
+  }
+  return applyCall(replica, version ?? switchTo(replica, call.lastVersion, entry), call, entry);
+}
+
+function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry): unknown {
+  const definition = version.definition as Required<AnyDefinition>;
+  const decodeCommand = (input: ProposalInput): unknown => commandIn(version, input);
+  if (version.isPlain)
+    return outcomeOf({ definition, decode: decodeCommand }, replica.instance, entry);
+  if (entry.type === commandType && definition.apply === undefined)
+    return versionFailure({
+      name: 'apply',
+      partitionId: entry.partitionId,
+      version: version.number,
+    });
+  const { store } = replica;
+  const context = new Context({
+    version,
+    entry,
+    ordinal: 0,
+    key: '',
+    timeMs: advance(store, entry),
+  });
+  const apply: typeof definition.apply = (...given) =>
+    store.running(context, () => definition.apply(...given));
+  return outcomeOf(
+    { definition: { ...definition, apply }, decode: decodeCommand },
+    replica.instance,
+    entry,
+  );
+}
+
+function applyCall(replica: Replica, version: Version, call: Call, entry: CommittedEntry): unknown {
+  const { name, key, firstVersion, lastVersion } = call;
+  const isMeant = firstVersion <= version.number && version.number <= lastVersion;
+  if (isMeant && name === '') {
+    const data = inputAt(call, version.number) as Uint8Array;
+    return plainOutcome(replica, version, { ...entry, type: commandType, data });
+  }
+  if (!isMeant || !version.commands.has(name))
+    return versionFailure({ name, partitionId: entry.partitionId, version: version.number });
+  const timeMs = advance(replica.store, entry);
+  const input = (): unknown => inputAt(call, version.number);
+  // The command may have changed its input, so a refusal decodes the entry again.
+  const given = (): string => encodeValue(inputAt(decodeCall(entry.data), version.number));
+  return runCommand(replica, { version, entry, ordinal: 0, key, timeMs }, { name, input, given });
+}
+
+function applyStep(replica: Replica, entry: CommittedEntry): undefined {
+  const { store, versions } = replica;
+  const step = decode(serviceStepCodec, entry.data);
+  if (step.kind === 'switch') {
+    if (step.version === 1 && versions.oldest.isPlain) throw otherKind('with');
+    // A new leader may repeat a switch.
+    if (step.version > store.header.version) switchTo(replica, step.version, entry);
+    return;
+  }
+  if (store.timers.first() === undefined) return;
+  const version = versionAt(versions, store.header.version);
+  const timeMs = advance(store, entry);
+  for (let ordinal = 0; ordinal < firedCountMax; ordinal++) {
+    const timer = store.timers.first();
+    if (timer === undefined || timer.dueMs > timeMs) return;
+    const { key, id, command: name, input: text } = timer;
+    store.timers.delete(key, id);
+    const input = (): unknown => decodeValue(text);
+    runCommand(
+      replica,
+      { version, entry, ordinal, key, timeMs },
+      { name, input, given: () => text },
+    );
+  }
+}
+
+/** @throws APPLY_FAILED */
+function switchTo({ versions, store }: Replica, number: number, entry: CommittedEntry): Version {
+  const version = versionAt(versions, number);
+  if (store.header.version > 0) versionsBetween(versions, store.header.version, number);
+  const timeMs = advance(store, entry);
+  try {
+    store.switchTo(version, new Context({ version, entry, ordinal: 0, key: '', timeMs }));
+  } catch (cause) {
+    throw new FreeKommanderError(
+      `the state could not be brought to version ${number}: ${reasonOf(cause)}; correct the definition and restart the node. Nothing is lost`,
+      { code: 'APPLY_FAILED', cause },
+    );
+  }
+  return version;
+}
+
+/** The time of an entry. The timestamps of a log may go back after a merge or a wrong clock. */
+function advance({ header }: ServiceStore, { timestamp }: CommittedEntry): number {
+  header.timeMs = Math.max(header.timeMs, timestampWallMs(timestamp));
+  return header.timeMs;
+}
+
+interface Run {
+  readonly name: string;
+  readonly input: () => unknown;
+  /** The input as it was before the command, encoded. */
+  readonly given: () => string;
+}
+
+function runCommand(replica: Replica, occasion: Occasion, run: Run): unknown {
+  const { store, instance } = replica;
+  const { version, entry, key } = occasion;
+  const { definition } = version;
+  const context = new Context(occasion);
+  let step: Bug = 'apply';
+  let outcome: unknown;
+  try {
+    const command = version.commands.get(run.name);
+    if (command === undefined)
+      throw new TypeError(`a timer has fired "${run.name}", which version ${version.number} lacks`);
+    const result = store.running(context, () =>
+      command(store.state, run.input(), context as never),
+    );
+    step = 'result';
+    outcome = copiedResult(definition, result);
+  } catch (error) {
+    const failure =
+      error instanceof Refused
+        ? refusalOf(run.name, error)
+        : failureAt(step, error, { definition, instance, entry, isUndone: store.isAtomic });
+    if (step === 'apply') {
+      const { code, details, cause } = failure.error;
+      const data = encodeValue({ input: run.given(), code, details, cause });
+      addRecord(store, entry.index, { key, kind: 'refusal', name: run.name, data });
+      return failure;
+    }
+    outcome = failure;
+  }
+  for (const effect of Context.effectsOf(context) ?? []) {
+    if (effect.kind === 'setTimer') store.timers.set(effect.timer);
+    else if (effect.kind === 'cancelTimer') store.timers.delete(key, effect.id);
+    else
+      addRecord(store, entry.index, { key, kind: 'event', name: effect.name, data: effect.data });
+  }
+  return outcome;
+}
+
+/** Every node gives its caller the same copy of the details. */
+function refusalOf(name: string, { code, details }: Refused): Failure {
+  const cause = keptCause(details);
+  const message = `${name} was refused: ${code}`;
+  return new Failure(
+    { code: 'COMMAND_REFUSED', message, details: { refusal: code }, cause },
+    causeIn(cause),
+  );
+}
+
+/** The outcome of a call that the partition's version cannot run. */
+export function versionFailure(details: {
+  readonly name: string;
+  readonly partitionId: number;
+  readonly version: number;
+}): Failure {
+  const { name, partitionId, version } = details;
+  const message = `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${name}; nothing was changed. Try again when all nodes have the newest version`;
+  return new Failure({ code: 'MACHINE_VERSION', message, details });
+}

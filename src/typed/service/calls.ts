@@ -1,0 +1,107 @@
+// Makes the entries and requests of callers, on the caller's node, and reads commands back.
+
+import { types } from 'node:util';
+import { invalidArgument, type KommanderError } from '../../base/errors.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { watch } from '../../base/thenables.ts';
+import type { ProposalInput } from '../../ports/state-machine.ts';
+import { passes } from '../commands/commands.ts';
+import { reasonOf } from '../commands/thrown.ts';
+import { jsonCodec } from '../data/json-codec.ts';
+import {
+  type Call,
+  callType,
+  commandType,
+  decodeCall,
+  encodeCall,
+  isKey,
+  keyLengthMax,
+} from './formats.ts';
+import type { Operation } from './operations.ts';
+import { parsed } from './schema.ts';
+import type { Version, Versions } from './versions.ts';
+
+/** The error for a value that cannot be sent. */
+export function refusedArgument(argument: string, cause: unknown): KommanderError {
+  return invalidArgument(argument, `the ${argument} is not valid: ${reasonOf(cause)}`, cause);
+}
+
+/** The key of a call; empty if the operation has none. Throws if the key is not valid. */
+export function keyOf({ options }: Operation, input: unknown): string {
+  const key: unknown = options?.key === undefined ? '' : options.key(input);
+  if (isKey(key)) return key;
+  throw new TypeError(`its key must be a well-formed text of at most ${keyLengthMax} characters`);
+}
+
+/**
+ * The oldest version from which on every version has the operation with the same schema, so that
+ * one input serves them all.
+ */
+export function sameSince(
+  { all, newest }: Versions,
+  kind: 'commands' | 'queries',
+  name: string,
+): number {
+  const schema = newest[kind].get(name)?.options?.input;
+  const other = all.findLast((version) => {
+    const operation = version[kind].get(name);
+    return operation === undefined || operation.options?.input !== schema;
+  });
+  return other === undefined ? (all[0] ?? newest).number : other.number + 1;
+}
+
+/** The entry for a command of `apply`, or else for `{ name, input }`. Throws for any other value. */
+export function entryOf(versions: Versions, command: unknown): ProposalInput {
+  const { oldest, newest } = versions;
+  const { apply, check, codec = jsonCodec } = newest.definition;
+  if (apply === undefined) return { type: callType, data: encodeCall(callOf(versions, command)) };
+  if (!passes(check, command)) throw new Error('check() refused it');
+  const data = codec.encode(command);
+  if (oldest.isPlain) return { type: commandType, data };
+  const call = { name: '', key: '', firstVersion: oldest.number, lastVersion: newest.number };
+  return { type: callType, data: encodeCall({ ...call, inputs: [data] }) };
+}
+
+function callOf(versions: Versions, command: unknown): Call {
+  const { commands, number: lastVersion } = versions.newest;
+  const { name, input: given } = (isObject(command) ? command : {}) as Record<string, unknown>;
+  const operation = typeof name === 'string' ? commands.get(name) : undefined;
+  if (typeof name !== 'string' || operation === undefined)
+    throw new Error(`it must be { name, input }; the names are ${[...commands.keys()].join(', ')}`);
+  const input = parsed(operation.options?.input, given);
+  if (types.isPromise(input)) {
+    watch(input, () => {});
+    throw new Error('its schema is asynchronous, which only node.service() can wait for');
+  }
+  const { value } = input as Awaited<typeof input>;
+  const firstVersion = sameSince(versions, 'commands', name);
+  return { name, key: keyOf(operation, value), firstVersion, lastVersion, inputs: [value] };
+}
+
+/** The command that `apply` gets for an entry. Throws if the entry is not such a command. */
+export function commandIn(
+  { definition: { codec } }: Version,
+  { type, data }: ProposalInput,
+): unknown {
+  if (type !== commandType) throw new Error(`its type is "${type}", not "${commandType}"`);
+  // The bytes are a view of the log, and a codec may keep them, so it gets a copy.
+  return codec === undefined ? jsonCodec.decode(data) : codec.decode(new Uint8Array(data));
+}
+
+/** The reverse of `entryOf`. Throws if the entry is not a command. */
+export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
+  if (newest.isPlain || entry.type !== callType) return commandIn(newest, entry);
+  const { name, inputs } = decodeCall(entry.data);
+  const input = inputs.at(-1);
+  return name === ''
+    ? commandIn(newest, { type: commandType, data: input as Uint8Array })
+    : { name, input };
+}
+
+/** Whether an entry adds no data. Throws if it is not a command. */
+export function isFreeing(versions: Versions, entry: ProposalInput): boolean {
+  const { commands, definition, isPlain } = versions.newest;
+  const name = isPlain || entry.type !== callType ? '' : decodeCall(entry.data).name;
+  if (name !== '') return commands.get(name)?.options?.frees === true;
+  return definition.frees?.(commandOf(versions, entry)) ?? false;
+}

@@ -1,0 +1,164 @@
+// The context of one command. It collects the command's events and timers, which take effect only
+// if the command succeeds.
+
+import { createHash } from 'node:crypto';
+import type { CommandEntry } from '../definition.ts';
+import { encodeValue, isKey, keyLengthMax } from './formats.ts';
+import type { CommandContext } from './operations.ts';
+import type { Timer } from './store.ts';
+import type { Version } from './versions.ts';
+
+export type Effect =
+  | { readonly kind: 'emit'; readonly name: string; readonly data: string }
+  | { readonly kind: 'setTimer'; readonly timer: Timer }
+  | { readonly kind: 'cancelTimer'; readonly id: string };
+
+export const effectLimits = {
+  /** Events and changes of timers of one command. */
+  countMax: 10_000,
+  /** Characters of their encoded data and inputs together. */
+  lengthMax: 1_048_576,
+} as const;
+
+/** What `refuse` throws. */
+export class Refused extends Error {
+  readonly code: string;
+  readonly details: unknown;
+
+  constructor(code: string, details: unknown) {
+    super(code);
+    this.code = code;
+    this.details = details;
+  }
+}
+
+/** One run of a command. An entry that fires timers has several, which `ordinal` counts. */
+export interface Occasion {
+  readonly version: Version;
+  readonly entry: CommandEntry;
+  readonly ordinal: number;
+  readonly key: string;
+  readonly timeMs: number;
+}
+
+/**
+ * The functions are made when a command asks for them, because most commands use few. They work
+ * when they are detached. A mistake in their arguments is a bug of the command.
+ */
+export class Context implements CommandContext {
+  readonly key: string;
+  readonly timeMs: number;
+  readonly #occasion: Occasion;
+  #effects: Effect[] | undefined;
+  #effectLength = 0;
+  #drawCount = 0;
+
+  constructor(occasion: Occasion) {
+    this.key = occasion.key;
+    this.timeMs = occasion.timeMs;
+    this.#occasion = occasion;
+  }
+
+  /** In the order in which the command has asked for them. */
+  static effectsOf(context: Context): readonly Effect[] | undefined {
+    return context.#effects;
+  }
+
+  get random(): CommandContext['random'] {
+    return () => Number(this.#draw().readBigUInt64BE() >> 11n) / 2 ** 53;
+  }
+
+  get newId(): CommandContext['newId'] {
+    return () => uuidOf(this.timeMs, this.#draw());
+  }
+
+  get refuse(): CommandContext['refuse'] {
+    return refuse;
+  }
+
+  get emit(): CommandContext['emit'] {
+    return (name, data) => {
+      const { events } = this.#occasion.version.definition;
+      if (!isKey(name) || (events !== undefined && !Object.hasOwn(events, name)))
+        throw new TypeError(`emit: the machine has no event ${shown(name)}`);
+      const text = encodedArgument('emit', data);
+      this.#add({ kind: 'emit', name, data: text }, text.length);
+    };
+  }
+
+  get setTimer(): CommandContext['setTimer'] {
+    return (id, when, command, given) => {
+      checkId(id);
+      if (!this.#occasion.version.commands.has(command))
+        throw new TypeError(`setTimer: the machine has no command ${shown(command)}`);
+      const input = encodedArgument('setTimer', given);
+      const timer = { key: this.key, id, dueMs: dueMsOf(when, this.timeMs), command, input };
+      this.#add({ kind: 'setTimer', timer }, input.length);
+    };
+  }
+
+  get cancelTimer(): CommandContext['cancelTimer'] {
+    return (id) => {
+      checkId(id);
+      this.#add({ kind: 'cancelTimer', id }, 0);
+    };
+  }
+
+  #add(effect: Effect, length: number): void {
+    const { countMax, lengthMax } = effectLimits;
+    this.#effects ??= [];
+    this.#effectLength += length;
+    if (this.#effects.length === countMax || this.#effectLength > lengthMax)
+      throw new RangeError(
+        `a command may have ${countMax} events and changes of timers, with ${lengthMax} characters of data together; divide its work`,
+      );
+    this.#effects.push(effect);
+  }
+
+  /** Logs are replayed with this function, so it must never change. */
+  #draw(): Buffer {
+    const { entry, ordinal } = this.#occasion;
+    const seed = [entry.partitionId, entry.index, entry.timestamp, ordinal, this.#drawCount++];
+    return createHash('sha256').update(seed.join()).digest();
+  }
+}
+
+function refuse(code: string, details?: unknown): never {
+  if (!isKey(code) || code === '') throw new TypeError('refuse: the code must be a short text');
+  throw new Refused(code, details);
+}
+
+/** A UUID of version 7 (RFC 9562, 5.7). */
+function uuidOf(timeMs: number, bytes: Buffer): string {
+  bytes.writeUIntBE(timeMs, 0, 6);
+  bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6);
+  bytes.writeUInt8(0x80 | (bytes.readUInt8(8) & 0x3f), 8);
+  return bytes.toString('hex', 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+}
+
+function checkId(id: unknown): void {
+  if (!isKey(id))
+    throw new TypeError(`the id of a timer must be a text of at most ${keyLengthMax} characters`);
+}
+
+/** A time in the past is the present, so that a timer cannot overtake those that are due. */
+function dueMsOf(when: unknown, timeMs: number): number {
+  const { afterMs, atMs } = (when ?? {}) as Readonly<Record<string, unknown>>;
+  const given = afterMs ?? atMs;
+  const isOne = (afterMs === undefined) !== (atMs === undefined) && typeof given === 'number';
+  const dueMs = isOne ? Math.ceil(afterMs === undefined ? given : timeMs + given) : Number.NaN;
+  if (Number.isSafeInteger(dueMs)) return Math.max(dueMs, timeMs);
+  throw new TypeError('setTimer: the time must be { afterMs } or { atMs }, with a finite number');
+}
+
+function encodedArgument(method: string, value: unknown): string {
+  try {
+    return encodeValue(value);
+  } catch (cause) {
+    throw new TypeError(`${method}: ${(cause as Error).message}`, { cause });
+  }
+}
+
+function shown(name: unknown): string {
+  return typeof name === 'string' ? JSON.stringify(name.slice(0, 64)) : `of type ${typeof name}`;
+}

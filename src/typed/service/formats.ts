@@ -1,0 +1,103 @@
+// The entries and requests of a service, and the values in its timers and journal
+// (docs/internals/stored-formats.md#services). All of them are text: JSON if that keeps the value,
+// and otherwise a table.
+
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { isJson, jsonIn } from '../data/json-codec.ts';
+import { dataCodec } from '../table/data-codec.ts';
+
+/** The entry of a command by name. */
+export const callType = 'call';
+/** The entry of a command for `apply`. */
+export const commandType = 'command';
+
+/** A command or query, with its input as each version has parsed it. */
+export interface Call {
+  /** Empty for a command of `apply`. */
+  readonly name: string;
+  readonly key: string;
+  /** The versions in which the call may run, both inclusive. */
+  readonly firstVersion: number;
+  readonly lastVersion: number;
+  /** One input for all these versions, or one for each. */
+  readonly inputs: readonly unknown[];
+}
+
+/** @throws NotDataError */
+export function encodeCall({ name, key, firstVersion, lastVersion, inputs }: Call): Uint8Array {
+  // JSON has no `undefined`, and a call without input is common.
+  const given = inputs.length === 1 && inputs[0] === undefined ? [] : inputs;
+  const fields = [name, key, firstVersion, lastVersion, ...given];
+  return isJson(fields) ? utf8Bytes(JSON.stringify(fields)) : dataCodec.encode(fields);
+}
+
+/** @throws MalformedBytesError */
+export function decodeCall(bytes: Uint8Array): Call {
+  // A table begins with `[1`, and the JSON of a call with `["`.
+  const fields = bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
+  const [name, key, firstVersion, lastVersion, ...inputs]: unknown[] = Array.isArray(fields)
+    ? fields
+    : [];
+  if (
+    typeof name === 'string' &&
+    isKey(key) &&
+    isVersion(firstVersion) &&
+    isVersion(lastVersion) &&
+    firstVersion <= lastVersion &&
+    (inputs.length <= 1 || inputs.length === lastVersion - firstVersion + 1)
+  )
+    return { name, key, firstVersion, lastVersion, inputs };
+  throw new MalformedBytesError('the bytes are not a call');
+}
+
+/** The input for a version in which the call may run. */
+export function inputAt({ inputs, firstVersion }: Call, version: number): unknown {
+  return inputs[inputs.length === 1 ? 0 : version - firstVersion];
+}
+
+/** Characters of a key, and of a timer's id. */
+export const keyLengthMax = 1_024;
+
+/** Half a surrogate pair has no UTF-8, so different keys would become equal in a database. */
+export function isKey(key: unknown): key is string {
+  return typeof key === 'string' && key.length <= keyLengthMax && key.isWellFormed();
+}
+
+function isVersion(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 1;
+}
+
+const requestTag = 0x3f;
+const requestHeadBytes = 9;
+
+/** A query is `?`, the time of the asking node as a float, and a call. @throws NotDataError */
+export function encodeRequest(call: Call, timeMs: number): Uint8Array {
+  const bytes = Buffer.concat([new Uint8Array(requestHeadBytes), encodeCall(call)]);
+  bytes[0] = requestTag;
+  bytes.writeDoubleBE(timeMs, 1);
+  return bytes;
+}
+
+/** Undefined for the JSON of typed handles and gRPC clients. @throws MalformedBytesError */
+export function decodeRequest(
+  bytes: Uint8Array,
+): { readonly call: Call; readonly timeMs: number } | undefined {
+  if (bytes[0] !== requestTag) return undefined;
+  const call = decodeCall(bytes.subarray(requestHeadBytes));
+  const timeMs = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(1);
+  if (Number.isFinite(timeMs)) return { call, timeMs };
+  throw new MalformedBytesError('the time of a query is not a number');
+}
+
+/** A copy of a value that later commands cannot change. @throws NotDataError */
+export function encodeValue(value: unknown): string {
+  if (value === undefined) return '';
+  return isJson(value) ? JSON.stringify(value) : `t${utf8Text(dataCodec.encode(value))}`;
+}
+
+/** @throws MalformedBytesError */
+export function decodeValue(text: string): unknown {
+  if (text === '') return undefined;
+  // No JSON begins with `t[`.
+  return text.startsWith('t[') ? dataCodec.decode(utf8Bytes(text.slice(1))) : jsonIn(text);
+}

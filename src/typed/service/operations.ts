@@ -1,0 +1,151 @@
+// The commands and queries of a service as the application writes them, and what they are given.
+
+import { invalidOption } from '../../base/errors.ts';
+import { aFlag, type OptionTable, settingsOf, type TestRule } from '../../base/option-table.ts';
+import { aSynchronousFunction, isSynchronous } from '../commands/synchronous.ts';
+import { isSchema, type Schema } from './schema.ts';
+
+/** The events of a service: for each name, a schema that gives the type of the data. */
+export type EventSchemas = Readonly<Record<string, Schema<never, unknown> | Schema>>;
+
+/** The data of each event. A service without `events` may emit anything. */
+export type EventData<Events> = unknown extends Events
+  ? Readonly<Record<string, unknown>>
+  : {
+      readonly [Name in keyof Events]: Events[Name] extends Schema<infer _, infer Data>
+        ? Data
+        : never;
+    };
+
+declare const refusalBrand: unique symbol;
+
+/** For the compiler only: a command that returns `context.refuse(…)` has this refusal. */
+export interface Refusal<Code extends string = string, Details = unknown> {
+  readonly [refusalBrand]: { readonly code: Code; readonly details: Details };
+}
+
+export interface QueryContext {
+  /** Milliseconds since 1970: the time of the asking node, or of the log if that is later. */
+  readonly timeMs: number;
+}
+
+/** What a command may use besides its state. All of it is equal on every replica. */
+export interface CommandContext<Events = unknown> {
+  /** The key by which the command was routed; empty if it has none. */
+  readonly key: string;
+  /** The log's time in milliseconds since 1970. It never goes back. */
+  readonly timeMs: number;
+  /** A number from 0 to below 1. Whoever can read the log can predict it. */
+  random(this: void): number;
+  /** A new UUID, which sorts by time. Whoever can read the log can predict it. */
+  newId(this: void): string;
+  /**
+   * Ends the command by throwing; its events and timers are dropped. The caller gets
+   * COMMAND_REFUSED. Write `return` before the call, so that the compiler learns of the refusal.
+   */
+  refuse<const Code extends string, Details = undefined>(
+    this: void,
+    code: Code,
+    details?: Details,
+  ): Refusal<Code, Details>;
+  /** Records an event for subscribers. */
+  emit<Name extends keyof EventData<Events> & string>(
+    this: void,
+    name: Name,
+    data: EventData<Events>[Name],
+  ): void;
+  /**
+   * Runs the named command once with this input and the present key, when its time has come. It
+   * replaces the timer that has the same key and id.
+   */
+  setTimer(
+    this: void,
+    id: string,
+    when: { readonly afterMs: number } | { readonly atMs: number },
+    command: string,
+    input?: unknown,
+  ): void;
+  /** Removes the timer with the present key and this id, if there is one. */
+  cancelTimer(this: void, id: string): void;
+}
+
+interface InputOptions<Given, Input> {
+  /** Checks and converts the input on the caller's node. Any Standard Schema will do. */
+  readonly input?: Schema<Given, Input>;
+  /** The key whose partition gets the call. */
+  readonly key?: (input: Input) => string;
+}
+
+export interface CommandOptions<Given = unknown, Input = Given> extends InputOptions<Given, Input> {
+  /** The command adds no data, and so may be written while memory is full. */
+  readonly frees?: boolean;
+}
+
+export interface QueryOptions<Given = unknown, Input = Given, Part = unknown, Answer = Part>
+  extends InputOptions<Given, Input> {
+  /** Instead of `key`: asks all partitions, and makes one answer of theirs on the caller's node. */
+  readonly combine?: (parts: Part[], input: Input) => Answer;
+}
+
+/** A function with its options. The compiler infers `State` and `Events` from the definition. */
+export interface Command<State, Events, Given, Input, Outcome> {
+  (state: State, input: Input, context: CommandContext<Events>): Outcome;
+  readonly options: CommandOptions<Given, Input>;
+}
+
+export interface Query<State, Given, Input, Part, Answer> {
+  (state: State, input: Input, context: QueryContext): Part;
+  readonly options: QueryOptions<Given, Input, Part, Answer>;
+}
+
+/** A command or query of any type. A plain function has no options. */
+export type Operation = ((state: unknown, input: unknown, context: never) => unknown) & {
+  readonly options?: CommandOptions & QueryOptions;
+};
+
+/**
+ * Keeps the definition around a command from deciding a type. Unlike `NoInfer`, it leaves a union
+ * as it is.
+ */
+type Own<Type> = [Type][Type extends unknown ? 0 : never];
+
+const aSchema: TestRule = { expected: 'a Standard Schema', accepts: isSchema };
+const inputTable = { input: aSchema, key: aSynchronousFunction };
+const commandTable: OptionTable<CommandOptions> = { ...inputTable, frees: aFlag };
+const queryTable: OptionTable<QueryOptions> = { ...inputTable, combine: aSynchronousFunction };
+
+/**
+ * Defines a command. `run` changes the state in place on every replica, so it must be synchronous
+ * and deterministic.
+ *
+ * @throws INVALID_OPTION
+ */
+export function command<State, Events, Outcome, Input = void, Given = Input>(
+  options: CommandOptions<Given, Input>,
+  run: (state: State, input: Input, context: CommandContext<Events>) => Outcome,
+): Command<State, Events, Own<Given>, Own<Input>, Own<Outcome>> {
+  settingsOf(commandTable, { ...options }, { owner: 'a command' });
+  return withOptions(run, options);
+}
+
+/** Defines a query. `read` must not change the state. @throws INVALID_OPTION */
+export function query<State, Part, Input = void, Given = Input, Answer = Part>(
+  options: QueryOptions<Given, Input, Part, Answer>,
+  read: (state: State, input: Input, context: QueryContext) => Part,
+): Query<State, Own<Given>, Own<Input>, Own<Part>, Own<Answer>> {
+  const { key, combine } = settingsOf(queryTable, { ...options }, { owner: 'a query' });
+  if (key !== undefined && combine !== undefined)
+    throw invalidOption('combine', 'of a query cannot be given together with key');
+  return withOptions(read, options);
+}
+
+function withOptions<State, Input, Context, Result, Options>(
+  run: (state: State, input: Input, context: Context) => Result,
+  options: Options,
+): typeof run & { readonly options: Options } {
+  if (!isSynchronous(run))
+    throw invalidOption('commands', 'and queries need a synchronous function after their options');
+  // One function may serve several commands, so the options go on a function of their own.
+  const own: typeof run = (state, input, context) => run(state, input, context);
+  return Object.assign(own, { options });
+}

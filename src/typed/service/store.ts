@@ -1,0 +1,107 @@
+// What one replica of a typed machine stores: the application's state, and beside it a header, the
+// timers and the journal. The state is kept in memory or in SQLite. Everything else about services
+// is written once, on top of this interface.
+
+import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import type { Instance } from '../instance.ts';
+import type { Header } from './header.ts';
+import type { CommandContext, QueryContext } from './operations.ts';
+import type { Version, Versions } from './versions.ts';
+
+export interface Timer {
+  readonly key: string;
+  readonly id: string;
+  readonly dueMs: number;
+  readonly command: string;
+  /** By `encodeValue`. */
+  readonly input: string;
+}
+
+/** No method looks at all timers. */
+export interface TimerTable {
+  /** Replaces the timer that has the same key and id. */
+  set(timer: Timer): void;
+  delete(key: string, id: string): void;
+  /** The first timer by time, key and id. */
+  first(): Timer | undefined;
+}
+
+/** An event or a refusal. */
+export interface JournalRecord {
+  /** Grows from one record of a key to the next, whichever partition has the key. */
+  readonly position: number;
+  readonly key: string;
+  readonly timeMs: number;
+  readonly kind: 'event' | 'refusal';
+  /** The name of the event, or of the refused command. */
+  readonly name: string;
+  /** By `encodeValue`. */
+  readonly data: string;
+}
+
+/** Ordered by position. After a merge, records of different keys may have the same position. */
+export interface JournalTable {
+  /** The sum of `recordBytes` of all records. */
+  readonly byteCount: number;
+  /** The record's position is above all others. */
+  append(record: JournalRecord): void;
+  /** The records above a position. The table does not change before the iteration has ended. */
+  after(position: number): Iterable<JournalRecord>;
+  dropThrough(position: number): void;
+}
+
+/** The methods of a state machine that concern its store as a whole. */
+export type StoreMethods = Omit<
+  StateMachine,
+  'apply' | 'resultCodec' | 'accepts' | 'query' | 'freesMemory' | 'agenda'
+> &
+  Required<Pick<StateMachine, 'restore'>>;
+
+/** The time and the random numbers that a command or a migration may use. */
+export type Sources = Pick<CommandContext, 'timeMs' | 'random'>;
+
+export interface ServiceStore {
+  /** What commands and queries get. Before the first version, it is the newest `initial` state. */
+  readonly state: object;
+  /** These three change only during `applying`, and through `methods`. */
+  readonly header: Header;
+  readonly timers: TimerTable;
+  readonly journal: JournalTable;
+  /** Whether `running` undoes the changes of a command that throws. */
+  readonly isAtomic: boolean;
+  /** Applies one batch. `outcomeOf` throws only what must stop the replica. */
+  applying(
+    entries: readonly CommittedEntry[],
+    outcomeOf: (entry: CommittedEntry) => unknown,
+  ): unknown[];
+  /** Runs the application's code for one command, during `applying`. */
+  running<Result>(sources: Sources, run: () => Result): Result;
+  /** Runs the application's code for one query. */
+  reading<Result>(context: QueryContext, read: () => Result): Result;
+  /**
+   * Brings the state and the header to a later version, during `applying`. A store without a
+   * version begins with that version's `initial`, and any other runs the migrations.
+   */
+  switchTo(version: Version, sources: Sources): void;
+  /**
+   * Splits and merges move timers and records with their keys, and use `splitHeader` and
+   * `mergedHeader`. A merge first migrates the side that has the earlier version.
+   */
+  readonly methods: StoreMethods;
+}
+
+/** Keeps states elsewhere than in memory. A definition's `initial` has it under `storageKey`. */
+export interface Storage {
+  /** Equal for the storages that can follow each other in the versions of one machine. */
+  readonly kind: string;
+  readonly canSplit: boolean;
+  /** A node completes `instance` after this call, and before it uses the store. */
+  open(versions: Versions, instance: Instance<object>): ServiceStore;
+}
+
+/** All copies of the package share the key. */
+export const storageKey: unique symbol = Symbol.for('kommander.storage');
+
+export function storageOf({ initial }: { readonly initial: unknown }): Storage | undefined {
+  return (initial as { readonly [storageKey]?: Storage })[storageKey];
+}

@@ -1,0 +1,66 @@
+// The versions of a machine. Each definition names the one before it, so that a node has the code
+// of every version that a partition may be in, and an entry runs as it first did.
+
+import { FreeKommanderError } from '../../base/errors.ts';
+import type { AnyDefinition } from '../definition.ts';
+import type { Operation } from './operations.ts';
+
+export interface Version {
+  readonly number: number;
+  readonly definition: AnyDefinition;
+  /**
+   * The first version of a machine with `apply` alone. It has no time, timers or journal, and the
+   * entries and snapshots that earlier releases know.
+   */
+  readonly isPlain: boolean;
+  readonly commands: ReadonlyMap<string, Operation>;
+  readonly queries: ReadonlyMap<string, Operation>;
+}
+
+/** The versions that a node has the code of. Their numbers are consecutive. */
+export interface Versions {
+  readonly all: readonly Version[];
+  readonly oldest: Version;
+  readonly newest: Version;
+}
+
+export function versionsOf(definition: AnyDefinition): Versions {
+  const { version: number = 1, previous, commands, queries } = definition;
+  const newest: Version = {
+    number,
+    definition,
+    isPlain: number === 1 && commands === undefined,
+    commands: new Map(Object.entries(commands ?? {})),
+    queries: new Map(Object.entries(queries ?? {})),
+  };
+  const earlier =
+    previous === undefined ? [] : versionsOf(previous.definition as AnyDefinition).all;
+  return { all: [...earlier, newest], oldest: earlier[0] ?? newest, newest };
+}
+
+/** The code of a version that a partition is in. @throws APPLY_FAILED this node lacks it */
+export function versionAt({ all, oldest, newest }: Versions, number: number): Version {
+  const version = all[number - oldest.number];
+  if (version !== undefined) return version;
+  const advice =
+    number > newest.number
+      ? `this node's code ends at version ${newest.number}; deploy the newer code`
+      : `this node's code begins at version ${oldest.number}; put the earlier definition back as \`previous\``;
+  throw new FreeKommanderError(
+    `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost`,
+    { code: 'APPLY_FAILED' },
+  );
+}
+
+/** The versions whose migrations lead from one version to a later one. @throws as `versionAt` */
+export function versionsBetween(versions: Versions, from: number, to: number): Version[] {
+  return Array.from({ length: to - from }, (_, at) => versionAt(versions, from + 1 + at));
+}
+
+/** The error for a partition whose first version was another kind of definition. */
+export function otherKind(kind: 'with' | 'without'): Error {
+  return new FreeKommanderError(
+    `version 1 of this partition is a machine ${kind} \`commands\`, unlike this node's; put that definition back, name it as \`previous\` of a version 2, and restart the node. Nothing is lost`,
+    { code: 'APPLY_FAILED' },
+  );
+}

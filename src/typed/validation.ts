@@ -1,0 +1,147 @@
+// Checks the definition of a machine, for callers in JavaScript and for what types cannot say.
+
+import { invalidOption, type KommanderError } from '../base/errors.ts';
+import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
+import { isObject } from '../base/plain-object.ts';
+import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
+import type { AnyDefinition } from './definition.ts';
+import { isKey } from './service/formats.ts';
+import { isSchema } from './service/schema.ts';
+import { storageOf } from './service/store.ts';
+
+const aCodec: TestRule = {
+  expected: 'an object with encode() and decode()',
+  accepts: (codec) =>
+    ['encode', 'decode'].every((name) => isSynchronous(Reflect.get(Object(codec), name))),
+};
+const functions: TestRule = {
+  expected: 'an object of synchronous functions',
+  accepts: (given) => isObject(given) && Object.values(given).every(isSynchronous),
+};
+const definitionTable: OptionTable<AnyDefinition> = {
+  initial: { ...aFunction, isRequired: true },
+  apply: aFunction,
+  commands: functions,
+  queries: functions,
+  events: {
+    expected: 'an object of Standard Schemas',
+    accepts: (given) => isObject(given) && Object.values(given).every(isSchema),
+  },
+  version: { min: 1, max: 1_000_000 },
+  previous: {
+    expected: 'a result of defineMachine',
+    accepts: (given) => typeof given === 'function' && 'definition' in given,
+  },
+  migrate: {
+    expected: 'a synchronous function, or SQL',
+    accepts: (given) => typeof given === 'string' || isSynchronous(given),
+  },
+  check: aFunction,
+  accepts: aFunction,
+  frees: aFunction,
+  onError: { choices: ['reject', 'stop'] },
+  keyed: aFlag,
+  split: aFunction,
+  merge: aFunction,
+  codec: aCodec,
+  stateCodec: aCodec,
+  compare: aFlag,
+  resultCodec: aCodec,
+};
+
+/** @throws INVALID_OPTION */
+export function checkDefinition(given: object): asserts given is AnyDefinition {
+  const definition = settingsOf(definitionTable, { ...given }, { owner: 'a machine' });
+  const { split, merge, keyed } = definition;
+  if ((split === undefined) !== (merge === undefined))
+    throw mistake(split ? 'merge' : 'split', 'is missing: give split and merge together');
+  if (keyed === true && split !== undefined)
+    throw mistake('keyed', 'cannot be given together with split and merge');
+  checkKind(definition);
+  checkStorage(definition);
+  checkVersion(definition);
+  if (definition.commands !== undefined) checkOperations(definition);
+}
+
+/** Whether the partitions of a machine can be split and merged. */
+export function canSplit(definition: AnyDefinition): boolean {
+  return (
+    storageOf(definition)?.canSplit ?? (definition.keyed === true || definition.split !== undefined)
+  );
+}
+
+function checkKind(definition: AnyDefinition): void {
+  const { apply, commands, events, version = 1 } = definition;
+  if (apply === undefined && commands === undefined)
+    throw mistake('apply', 'is missing: give commands, or apply');
+  // Nodes that still run the definition without `commands` would pass over their entries.
+  if (apply !== undefined && commands !== undefined && version === 1)
+    throw mistake('commands', 'can join apply only in a new version: give version and previous');
+  if (events !== undefined && commands === undefined) throw mistake('events', 'needs commands');
+  const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
+  if (apply === undefined && lone !== undefined)
+    throw mistake(lone, 'concerns apply, which this machine lacks; see the options of command()');
+}
+
+function checkStorage(definition: AnyDefinition): void {
+  const storage = storageOf(definition);
+  if (storage === undefined) {
+    if (typeof definition.migrate === 'string')
+      throw mistake('migrate', 'must be a function, because the state is not in SQLite');
+    return;
+  }
+  if (definition.commands === undefined)
+    throw mistake('commands', `is missing: a state in ${storage.kind} needs commands`);
+  const odd = (['keyed', 'split', 'stateCodec'] as const).find((name) => definition[name]);
+  if (odd !== undefined) throw mistake(odd, `does not apply to a state in ${storage.kind}`);
+}
+
+function checkVersion(definition: AnyDefinition): void {
+  const { version = 1, migrate, apply } = definition;
+  const previous = definition.previous?.definition as AnyDefinition | undefined;
+  if (previous === undefined) {
+    if (migrate !== undefined) throw mistake('migrate', 'needs previous, the version before');
+    return;
+  }
+  const expected = (previous.version ?? 1) + 1;
+  if (version !== expected) throw mistake('version', `must be ${expected}, one above previous`);
+  if (storageOf(definition)?.kind !== storageOf(previous)?.kind)
+    throw mistake('initial', 'must keep the state where previous does: in memory, or in SQLite');
+  // Entries and kept results do not say which version has encoded them.
+  if (definition.resultCodec !== previous.resultCodec)
+    throw mistake('resultCodec', 'must be that of previous');
+  if (apply !== undefined && previous.apply !== undefined && definition.codec !== previous.codec)
+    throw mistake('codec', 'must be that of previous');
+  if (canSplit(previous) && !canSplit(definition))
+    throw mistake('split', 'is missing: previous can be split, so this version must allow it too');
+}
+
+/** A call without a key would see only a part of the state after the first split. */
+function checkOperations(definition: AnyDefinition): void {
+  const { apply, commands = {}, queries = {} } = definition;
+  const isSplit = canSplit(definition);
+  for (const [name, { options }] of Object.entries(commands)) {
+    checkName('commands', name);
+    if (Object.hasOwn(queries, name)) throw mistake('queries', `has "${name}", as commands does`);
+    if (isSplit && options?.key === undefined)
+      throw mistake('commands', `has "${name}" without a key, although the state can be split`);
+  }
+  for (const [name, { options }] of Object.entries(queries)) {
+    checkName('queries', name);
+    if (isSplit && apply === undefined && (options?.key ?? options?.combine) === undefined)
+      throw mistake(
+        'queries',
+        `has "${name}" without key or combine, although the state can be split`,
+      );
+  }
+}
+
+/** A handle with a method `then` would be taken for a promise. */
+function checkName(option: string, name: string): void {
+  if (name === '' || name === 'then' || name.startsWith('_') || !isKey(name))
+    throw mistake(option, `has "${name}"; a name must not be empty or "then", nor begin with "_"`);
+}
+
+function mistake(option: string, problem: string): KommanderError {
+  return invalidOption(option, `of a machine ${problem}`);
+}
