@@ -64,7 +64,7 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
     return outcomeOf({ definition, decode: decodeCommand }, replica.instance, entry);
   if (entry.type === commandType && definition.apply === undefined)
     return versionFailure({
-      name: 'apply',
+      command: 'apply',
       partitionId: entry.partitionId,
       version: version.number,
     });
@@ -93,7 +93,11 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
     return plainOutcome(replica, version, { ...entry, type: commandType, data });
   }
   if (!isMeant || !version.commands.has(name))
-    return versionFailure({ name, partitionId: entry.partitionId, version: version.number });
+    return versionFailure({
+      command: name,
+      partitionId: entry.partitionId,
+      version: version.number,
+    });
   const timeMs = advance(replica.store, entry);
   const input = (): unknown => inputAt(call, version.number);
   // The command may have changed its input, so a refusal decodes the entry again.
@@ -206,11 +210,11 @@ function refusalOf(name: string, { code, details }: Refused): Failure {
 
 /** The outcome of a call that the partition's version cannot run. */
 export function versionFailure(details: {
-  readonly name: string;
+  readonly command: string;
   readonly partitionId: number;
   readonly version: number;
 }): Failure {
-  const { name, partitionId, version } = details;
-  const message = `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${name}; nothing was changed. Try again when all nodes have the newest version`;
+  const { command, partitionId, version } = details;
+  const message = `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. Try again when all nodes have the newest version`;
   return new Failure({ code: 'MACHINE_VERSION', message, details });
 }

@@ -154,7 +154,7 @@ async function read(
       : await mixedCall(method, { route, key, given, input, options });
     const { partitionId, answer } = await ask(access, route, call, options);
     if (answer.length > 1) return answer[1];
-    throw versionFailure({ name, partitionId, version: answer[0] }).toError(false);
+    throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
   };
   const combine = operation.options?.combine;
   if (combine === undefined) return askAt(routeOf(method, key));
@@ -225,7 +225,7 @@ async function mixedCall(method: Method, pending: Pending): Promise<Call> {
   const version = await versionAt(access, pending);
   if (version >= method.sameSince) return sameCall(method, key, input);
   const refusal = (): Error =>
-    versionFailure({ name, partitionId: route.partitionId, version }).toError(false);
+    versionFailure({ command: name, partitionId: route.partitionId, version }).toError(false);
   const inputs: unknown[] = [];
   for (const { number, [kind]: operations } of all.filter((each) => each.number >= version)) {
     const operation = operations.get(name);
