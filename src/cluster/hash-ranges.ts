@@ -1,9 +1,11 @@
 // Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's
 // ranges. The hash is xxHash32 with seed 0. It decides where data is stored, so it must never
-// change.
+// change. Each named machine has a hash space of its own: inside the library, space n has the hashes
+// n × 2^32 + hash, so one list of ranges routes the keys of all machines.
 
-import { assert, must } from '../base/assert.ts';
+import { assert } from '../base/assert.ts';
 import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
+import { invalidArgument } from '../base/errors.ts';
 import type { keyRoutings } from '../base/node-limits.ts';
 import { rotateLeft } from '../base/random.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
@@ -14,12 +16,15 @@ export const hashEnd = 0x1_0000_0000;
 /** The highest number of partitions in a map. */
 export const partitionCountMax = 65_535;
 
+/** The spaces of removed machines count too, because no space is used twice. */
+export const spaceCountMax = 1_024;
+
 export const partitionIdMax = 0x7fff_ffff;
 
 export interface Hashes {
   /** Inclusive. */
   readonly fromHash: number;
-  /** Exclusive, up to 2^32. */
+  /** Exclusive. In the public types, up to 2^32. */
   readonly endHash: number;
 }
 
@@ -52,27 +57,54 @@ export function evenRanges(partitionCount: number): readonly HashRange[] {
   return ranges;
 }
 
-/** What is wrong with `ranges`; undefined if they ascend and cover every hash exactly once. */
-export function brokenRuleOf(ranges: readonly HashRange[]): string | undefined {
-  let endHash = 0;
-  for (const range of ranges) {
-    const { partitionId } = range;
-    if (partitionId < 1 || partitionId > partitionIdMax) return 'a range has a partition';
-    if (range.fromHash !== endHash) return 'a range begins where the one before it ends';
-    if (range.endHash <= range.fromHash) return 'a range is not empty';
-    endHash = range.endHash;
+export function spaceOfHash(hash: number): number {
+  return Math.floor(hash / hashEnd);
+}
+
+/** A range without its space, as applications and operators see it. */
+export function plainHashes({ fromHash, endHash }: Hashes): Hashes {
+  const start = spaceOfHash(fromHash) * hashEnd;
+  return { fromHash: fromHash - start, endHash: endHash - start };
+}
+
+/** All hashes of the space that has `hash`. */
+export function spaceAround(hash: number): Hashes {
+  const fromHash = spaceOfHash(hash) * hashEnd;
+  return { fromHash, endHash: fromHash + hashEnd };
+}
+
+/**
+ * What is wrong with `ranges`; undefined if they ascend and cover every hash of these spaces exactly
+ * once.
+ */
+export function brokenRuleOf(
+  ranges: readonly HashRange[],
+  spaces: readonly number[] = [0],
+): string | undefined {
+  let at = 0;
+  for (const space of spaces) {
+    const spaceEnd = (space + 1) * hashEnd;
+    for (let endHash = space * hashEnd; endHash !== spaceEnd; ) {
+      const range = ranges[at++];
+      if (range === undefined || range.endHash > spaceEnd) return 'the ranges cover every hash';
+      const { partitionId } = range;
+      if (partitionId < 1 || partitionId > partitionIdMax) return 'a range has a partition';
+      if (range.fromHash !== endHash) return 'a range begins where the one before it ends';
+      if (range.endHash <= range.fromHash) return 'a range is not empty';
+      endHash = range.endHash;
+    }
   }
-  return endHash === hashEnd ? undefined : 'the ranges cover every hash';
+  return at === ranges.length ? undefined : 'every range is in a space';
 }
 
 /**
  * The owner of a hash.
  *
  * @param ranges ascending and complete (`brokenRuleOf`)
+ * @throws INVALID_ARGUMENT the cluster lacks the space of the hash
  */
 export function partitionOfHash(ranges: readonly HashRange[], hash: number): PartitionId {
   assert(hash >= 0, 'a hash is not negative');
-  assert(hash < hashEnd, 'a hash has 32 bits');
   let low = 0;
   let high = ranges.length - 1;
   while (low < high) {
@@ -80,10 +112,13 @@ export function partitionOfHash(ranges: readonly HashRange[], hash: number): Par
     if ((ranges[middle] as HashRange).fromHash <= hash) low = middle;
     else high = middle - 1;
   }
-  const range = must(ranges[low], 'a map has a range');
-  assert(range.fromHash <= hash, 'the range holds the hash');
-  assert(hash < range.endHash, 'the range holds the hash');
-  return range.partitionId;
+  const range = ranges[low];
+  if (range !== undefined && range.fromHash <= hash && hash < range.endHash)
+    return range.partitionId;
+  throw invalidArgument(
+    'key',
+    'no partition owns this key; name one of the machines of the cluster, as in node.route(key, machine)',
+  );
 }
 
 /** The owner of a key. Text is hashed as UTF-8. */
@@ -113,7 +148,8 @@ export function hashOfKey(key: string | Uint8Array, routing: KeyRouting = 'key')
 }
 
 /** A range as state machines get it. */
-export function keyRange({ fromHash, endHash }: Hashes, routing: KeyRouting): KeyRange {
+export function keyRange(range: Hashes, routing: KeyRouting): KeyRange {
+  const { fromHash, endHash } = plainHashes(range);
   const has = (key: string | Uint8Array): boolean => {
     const hash = hashOfKey(key, routing);
     return fromHash <= hash && hash < endHash;

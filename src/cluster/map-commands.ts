@@ -5,11 +5,23 @@
 import { assert, must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { brokenRuleOf, type Hashes, partitionCountMax, partitionIdMax } from './hash-ranges.ts';
 import {
+  evenRanges,
+  type Hashes,
+  hashEnd,
+  partitionCountMax,
+  partitionIdMax,
+  plainHashes,
+  spaceCountMax,
+  spaceOfHash,
+} from './hash-ranges.ts';
+import {
+  anywhere,
+  brokenRangeRuleOf,
   changeAt,
   changeOf,
   type FirstReplicas,
+  hasUnnamedKeys,
   indexed,
   isRetired,
   type MapEntry,
@@ -17,6 +29,7 @@ import {
   type PartitionMap,
   type Placement,
   type Policy,
+  partitionsOfSpace,
   type RangeChange,
   type Site,
 } from './partition-map.ts';
@@ -25,7 +38,7 @@ import type { Roster } from './roster.ts';
 export type MapCommand =
   | ({ readonly kind: 'create'; readonly placement: Placement } & FirstReplicas)
   | { readonly kind: 'remove'; readonly partitionId: PartitionId }
-  /** `atHash` is the first hash of the new partition; undefined for the middle. */
+  /** `atHash` is the first hash of the new partition, without its space; undefined for the middle. */
   | {
       readonly kind: 'split';
       readonly partitionId: PartitionId;
@@ -38,7 +51,22 @@ export type MapCommand =
   | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
   /** Sets the defined fields of the policy; with `isDefault`, only those not yet chosen. */
   | ({ readonly kind: 'policy'; readonly isDefault: boolean } & Policy)
-  | { readonly kind: 'sites'; readonly sites: readonly Site[] };
+  | { readonly kind: 'sites'; readonly sites: readonly Site[] }
+  /**
+   * Gives a name to the partitions of the option `stateMachine`. Like the next two commands, it has
+   * no effect once the map shows its goal, so any number of nodes may send it.
+   */
+  | { readonly kind: 'nameMachine'; readonly name: string }
+  | {
+      readonly kind: 'addMachine';
+      readonly name: string;
+      readonly partitionCount: number;
+      /** The partitions take these members in turn. */
+      readonly replicas: readonly FirstReplicas[];
+      /** No member has the option `stateMachine`, so its partitions are empty, and are removed. */
+      readonly dropsUnnamed: boolean;
+    }
+  | { readonly kind: 'removeMachine'; readonly name: string };
 
 type Command<Kind> = Extract<MapCommand, { readonly kind: Kind }>;
 type Changed = Partial<PartitionMap>;
@@ -52,7 +80,7 @@ export function nextMap(map: PartitionMap, command: MapCommand, roster: Roster):
   const changed = effectOf(map, command, roster);
   if (changed === undefined) return map;
   const next = { ...map, ...changed, version: map.version + 1 };
-  assert(brokenRuleOf(next.ranges) === undefined, 'Invariant: every hash has one owner');
+  assert(brokenRangeRuleOf(next) === undefined, 'Invariant: every hash has one owner');
   return next;
 }
 
@@ -87,12 +115,31 @@ function effectOf(map: PartitionMap, command: MapCommand, roster: Roster): Chang
     }
     case 'sites':
       return { sites: command.sites };
+    case 'nameMachine':
+      if (map.machines.includes(command.name) || !hasUnnamedKeys(map)) return undefined;
+      return { machines: [command.name, ...map.machines.slice(1)] };
+    case 'addMachine':
+      return map.machines.includes(command.name) ? undefined : addMachine(map, command, roster);
+    case 'removeMachine': {
+      const space = map.machines.indexOf(command.name);
+      if (space === -1) return undefined;
+      return { ...indexed(outside(map, space)), machines: map.machines.with(space, undefined) };
+    }
   }
 }
 
-function create(map: PartitionMap, command: Command<'create'>, { members }: Roster): Changed {
-  const { voters, learners, placement } = command;
+function create(map: PartitionMap, command: Command<'create'>, roster: Roster): Changed {
+  const { placement } = command;
   const partitionId = freeId(map);
+  const origin = createdOn(roster, command, partitionId);
+  return withNew(map, { partitionId, range: undefined, rangeVersion: 0, origin, placement });
+}
+
+function createdOn(
+  { members }: Roster,
+  { voters, learners }: FirstReplicas,
+  partitionId: PartitionId,
+): MapEntry['origin'] {
   const replicas = [...voters, ...learners];
   // A removal that has already begun would miss this partition, so a leaving node gets no replica
   // of it.
@@ -101,8 +148,40 @@ function create(map: PartitionMap, command: Command<'create'>, { members }: Rost
   );
   if (voters.length === 0 || staying.length < replicas.length)
     throw partitionBusy(partitionId, 'the members of the cluster are changing');
-  const origin = { kind: 'created', voters, learners } as const;
-  return withNew(map, { partitionId, range: undefined, rangeVersion: 0, origin, placement });
+  return { kind: 'created', voters, learners };
+}
+
+function addMachine(map: PartitionMap, command: Command<'addMachine'>, roster: Roster): Changed {
+  const { name, partitionCount } = command;
+  const [first, ...others] = map.machines;
+  const space = others.length + 1;
+  const isDropping = command.dropsUnnamed && hasUnnamedKeys(map);
+  const kept = isDropping ? outside(map, 0) : [...map.entries.values()];
+  const firstId = map.nextPartitionId;
+  const room = Math.min(partitionCountMax - kept.length, partitionIdMax + 1 - firstId);
+  if (space >= spaceCountMax)
+    throw partitionRefused(0, `it has had ${space} machines, the maximum`);
+  if (partitionCount < 1 || partitionCount > room || command.replicas.length === 0)
+    throw partitionRefused(0, `"${name}" needs ${partitionCount} partitions, and ${room} are left`);
+  const origins = command.replicas.map((replicas) => createdOn(roster, replicas, firstId));
+  const added = evenRanges(partitionCount).map(({ fromHash, endHash }, at) => ({
+    partitionId: firstId + at,
+    range: { fromHash: space * hashEnd + fromHash, endHash: space * hashEnd + endHash },
+    rangeVersion: 0,
+    origin: must(origins[at % origins.length], 'there are first replicas'),
+    placement: anywhere,
+  }));
+  return {
+    ...indexed([...kept, ...added]),
+    nextPartitionId: firstId + partitionCount,
+    machines: [first, ...others, name],
+  };
+}
+
+/** The entries that remain without a hash space. @throws PARTITION_BUSY */
+function outside(map: PartitionMap, space: number): MapEntry[] {
+  const inside = new Set(partitionsOfSpace(map, space).map((id) => idleEntry(map, id)));
+  return [...map.entries.values()].filter((entry) => !inside.has(entry));
 }
 
 function remove(map: PartitionMap, partitionId: PartitionId): Changed {
@@ -117,7 +196,8 @@ function beginSplit(
   map: PartitionMap,
   { partitionId: sourceId, atHash }: Command<'split'>,
 ): Changed {
-  const { fromHash, endHash } = idleRange(map, sourceId);
+  const owned = idleRange(map, sourceId);
+  const { fromHash, endHash } = plainHashes(owned);
   if (endHash - fromHash === 1) throw partitionRefused(sourceId, 'it owns a single hash');
   const at = atHash ?? Math.floor((fromHash + endHash) / 2);
   if (at <= fromHash || at >= endHash)
@@ -129,7 +209,7 @@ function beginSplit(
   const version = map.version + 1;
   const origin = { kind: 'split', parentId: sourceId, version } as const;
   const { placement } = entryOf(map, sourceId);
-  const range = { fromHash: at, endHash };
+  const range = { fromHash: owned.fromHash - fromHash + at, endHash: owned.endHash };
   return {
     ...withNew(map, {
       partitionId: targetId,
@@ -231,6 +311,7 @@ function idleRange(map: PartitionMap, partitionId: PartitionId): Hashes {
 }
 
 function isBeside(one: Hashes, other: Hashes): boolean {
+  if (spaceOfHash(one.fromHash) !== spaceOfHash(other.fromHash)) return false;
   return one.endHash === other.fromHash || other.endHash === one.fromHash;
 }
 

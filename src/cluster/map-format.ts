@@ -15,9 +15,10 @@ import {
   whole,
 } from '../base/codec.ts';
 import { keyRoutings, memberCountMax } from '../base/node-limits.ts';
-import { brokenRuleOf, type Hashes, partitionCountMax, partitionIdMax } from './hash-ranges.ts';
+import { type Hashes, partitionCountMax, partitionIdMax, spaceCountMax } from './hash-ranges.ts';
 import type { MapCommand } from './map-commands.ts';
 import {
+  brokenRangeRuleOf,
   type FirstReplicas,
   indexed,
   type MapEntry,
@@ -74,6 +75,14 @@ export const mapCommandCodec: Codec<MapCommand> = versioned(
     place: { partitionId: whole, placement },
     policy: { isDefault: flag, ...policy },
     sites: { sites },
+    nameMachine: { name: text },
+    addMachine: {
+      name: text,
+      partitionCount: whole,
+      replicas: list(record<FirstReplicas>(replicas), memberCountMax),
+      dropsUnnamed: flag,
+    },
+    removeMachine: { name: text },
   }),
 );
 
@@ -89,34 +98,45 @@ const entry = record<MapEntry>({
   placement,
 });
 
-const listedMap = versioned(
-  formatVersion,
-  record<Omit<PartitionMap, 'entries' | 'ranges'> & { readonly entries: readonly MapEntry[] }>({
-    version: whole,
-    keyRouting: choice(keyRoutings),
-    nextPartitionId: whole,
-    entries: list(entry, partitionCountMax),
-    changes: list(
-      record<RangeChange>({ kind: choice(['split', 'merge']), ...handover, phase }),
-      mapLimits.changesMax,
-    ),
-    mergedIds: list(whole, mapLimits.mergedIdsMax),
-    policy: record<Policy>(policy),
-    sites,
-  }),
-);
+type Listed = Omit<PartitionMap, 'entries' | 'ranges' | 'machines'>;
+
+const listedMap = record<Listed & { readonly entries: readonly MapEntry[] }>({
+  version: whole,
+  keyRouting: choice(keyRoutings),
+  nextPartitionId: whole,
+  entries: list(entry, partitionCountMax),
+  changes: list(
+    record<RangeChange>({ kind: choice(['split', 'merge']), ...handover, phase }),
+    mapLimits.changesMax,
+  ),
+  mergedIds: list(whole, mapLimits.mergedIdsMax),
+  policy: record<Policy>(policy),
+  sites,
+});
+
+/** The format of a map with names, which follow the rest. Earlier releases refuse it. */
+const namedVersion = 2;
+const names = list(optional(text), spaceCountMax);
 
 export const mapCodec: Codec<PartitionMap> = {
-  write: (writer, map) => listedMap.write(writer, { ...map, entries: [...map.entries.values()] }),
+  write(writer, map) {
+    writer.uint8(map.machines.length > 0 ? namedVersion : formatVersion);
+    listedMap.write(writer, { ...map, entries: [...map.entries.values()] });
+    if (map.machines.length > 0) names.write(writer, map.machines);
+  },
   read(reader) {
+    const version = reader.uint8();
+    if (version !== formatVersion && version !== namedVersion)
+      throw new MalformedBytesError(`a map of format ${version}; this version reads 1 and 2`);
     const listed = listedMap.read(reader);
-    return checkedMap({ ...listed, ...indexed(listed.entries) });
+    const machines = version === namedVersion ? names.read(reader) : [];
+    return checkedMap({ ...listed, ...indexed(listed.entries), machines });
   },
 };
 
 /** @throws MalformedBytesError */
 export function checkedMap(map: PartitionMap): PartitionMap {
-  const broken = brokenRuleOf(map.ranges);
+  const broken = brokenRangeRuleOf(map);
   if (broken !== undefined) throw new MalformedBytesError(`invalid hash ranges: ${broken}`);
   const idEnd = Math.min(map.nextPartitionId, partitionIdMax + 1);
   const changing = map.changes.flatMap(({ sourceId, targetId }) => [sourceId, targetId]);

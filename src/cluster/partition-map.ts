@@ -5,7 +5,13 @@
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ReplicaId } from '../raft/types.ts';
-import type { Hashes, HashRange, KeyRouting } from './hash-ranges.ts';
+import {
+  brokenRuleOf,
+  type Hashes,
+  type HashRange,
+  type KeyRouting,
+  spaceOfHash,
+} from './hash-ranges.ts';
 
 /** Where the replicas of one partition should be. */
 export interface Placement {
@@ -86,6 +92,11 @@ export interface PartitionMap {
   readonly mergedIds: readonly PartitionId[];
   readonly policy: Policy;
   readonly sites: readonly Site[];
+  /**
+   * The names of the machines, by hash space; empty until the first name. Space 0 is that of the
+   * option `stateMachine`, and may have ranges without a name. Any other without a name is gone.
+   */
+  readonly machines: readonly (string | undefined)[];
 }
 
 export const mapLimits = {
@@ -118,6 +129,7 @@ export function firstMap(
     mergedIds: [],
     policy: { replicationFactor: undefined, isBalancing: undefined },
     sites: [],
+    machines: [],
   };
 }
 
@@ -162,4 +174,35 @@ export function isEverywhere({ entries, policy }: PartitionMap, partitionId: Par
 /** Whether the partition has ended in a merge. */
 export function isMerged(map: PartitionMap, partitionId: PartitionId): boolean {
   return isRetired(map, partitionId) && map.mergedIds.includes(partitionId);
+}
+
+/** What is wrong with the ranges of a map; undefined if every key of every machine has one owner. */
+export function brokenRangeRuleOf(map: PartitionMap): string | undefined {
+  const named = map.machines.flatMap((name, space) => (name === undefined ? [] : space));
+  const hasFirst = map.machines.length === 0 || hasUnnamedKeys(map);
+  return brokenRuleOf(map.ranges, hasFirst ? [0, ...named] : named);
+}
+
+/** Whether the partitions of the option `stateMachine` exist, and have no name. */
+export function hasUnnamedKeys({ machines, ranges }: PartitionMap): boolean {
+  return machines[0] === undefined && ranges[0]?.fromHash === 0;
+}
+
+/** The hash space of a partition; undefined if it was created without keys, or is not in the map. */
+export function spaceOf(map: PartitionMap, partitionId: PartitionId): number | undefined {
+  const range = map.entries.get(partitionId)?.range ?? changeOf(map, partitionId)?.range;
+  return range && spaceOfHash(range.fromHash);
+}
+
+/** The name of a partition's machine, as a field of a public value: absent if there is none. */
+export function machineField(
+  map: PartitionMap,
+  partitionId: PartitionId,
+): { readonly machine?: string } {
+  const machine = map.machines[spaceOf(map, partitionId) ?? -1];
+  return machine === undefined ? {} : { machine };
+}
+
+export function partitionsOfSpace(map: PartitionMap, space: number): PartitionId[] {
+  return [...map.entries.keys()].filter((partitionId) => spaceOf(map, partitionId) === space);
 }

@@ -23,7 +23,7 @@ import {
 } from './control/index.ts';
 import { failNode, refuseNode } from './failing.ts';
 import type { Host } from './host.ts';
-import { machineFor } from './machines.ts';
+import { machineMaker } from './machines.ts';
 import type { Peers } from './peers/index.ts';
 import {
   answerTopics,
@@ -62,8 +62,10 @@ import {
   newLifecycle,
   newTelemetry,
   newTimekeeping,
+  renamingRefusal,
   replicaIdsOf,
   storedMap,
+  storedSpaces,
   storedTime,
   writeMark,
 } from './shared/index.ts';
@@ -82,6 +84,8 @@ export async function buildHost(
   const { first, contents, trace, processHold } = known;
   const { genesis, roster } = first;
   const map = storedMap(genesis, contents.meta);
+  const refusal = renamingRefusal(settings, map);
+  if (refusal !== undefined) throw refusal;
   const replicaIds = replicaIdsOf(genesis, roster);
   const incarnation = decodeNumber(contents.meta.get(metaKeys.incarnation)) + 1;
   const stored = storedPartitions(genesis, map, contents);
@@ -149,31 +153,37 @@ export async function buildHost(
     releases,
     starts: storedStarts(contents.meta),
   });
-  const replicas: Replicas = newReplicas(shared, {
-    peers,
-    wal,
-    promises: storedPromises(settings.clock, contents.meta),
-    loop: {
-      openPartition: (partition) => openAdded(replicas, partition),
-      runTurn: () => runTurn(replicas),
-      handleDurable: (request) => handleDurable(replicas, request),
-      stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
+  const { machineFor, canSplit } = machineMaker(() => host);
+  const replicas: Replicas = newReplicas(
+    shared,
+    {
+      peers,
+      wal,
+      promises: storedPromises(settings.clock, contents.meta),
+      loop: {
+        openPartition: (partition) => openAdded(replicas, partition),
+        runTurn: () => runTurn(replicas),
+        handleDurable: (request) => handleDurable(replicas, request),
+        stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
+      },
+      owner: {
+        machineFor,
+        onLostLog: (peer) => rejectForgetful(control, peer),
+        trace,
+        applySystemEntry: (partition, entry, type) =>
+          applySystemEntry(control, partition, entry, type),
+        onTermBegun: (partition) => proposeGenesis(control, partition),
+        onSystemLagging: () => followMap(control),
+        onUnwatched: (partition) => noteUnwatched(services, partition),
+      },
     },
-    owner: {
-      machineFor: (partitionId) => machineFor(host, partitionId),
-      onLostLog: (peer) => rejectForgetful(control, peer),
-      trace,
-      applySystemEntry: (partition, entry, type) =>
-        applySystemEntry(control, partition, entry, type),
-      onTermBegun: (partition) => proposeGenesis(control, partition),
-      onSystemLagging: () => followMap(control),
-      onUnwatched: (partition) => noteUnwatched(services, partition),
-    },
-  });
+    storedSpaces(contents.meta),
+  );
   const control = newControl(shared, {
     peers,
     replicas,
     ownStart,
+    canSplit,
     refuseNode: (error) => refuseNode(host, error),
   });
   const services = newServices(shared, control);

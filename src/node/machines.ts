@@ -1,48 +1,117 @@
-// Creates the state machine of a partition, and checks what the option `stateMachine` returns.
+// Creates the state machine of a partition, and checks what the options `stateMachine` and `machines`
+// return.
 
 import { invalidOption } from '../base/errors.ts';
+import { partitionBusy } from '../cluster/map-commands.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ApplyBug } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
 import { systemMachine } from './control/index.ts';
 import type { Host } from './host.ts';
-import { checkCopyFits } from './replica/index.ts';
+import { checkCopyFits, missingMethods, spaceHere } from './replica/index.ts';
 import { noteBug } from './services/index.ts';
+import type { MachineFactory, NodeSettings } from './shared/index.ts';
+import { factoryOf, nameOfMachine } from './shared/index.ts';
 
-export function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
-  if (partitionId === 0) return systemMachine(host.control);
-  return applicationMachine(host.settings, partitionId, (bug) => noteBug(host.services, bug));
+/** A factory of a worker thread first has to learn what the application's machine is like. */
+export const prepareKey: unique symbol = Symbol('prepare');
+type Prepared = MachineFactory & { readonly [prepareKey]?: (id: PartitionId) => Promise<void> };
+
+interface MachineMaker {
+  readonly machineFor: (partitionId: PartitionId) => StateMachine | undefined;
+  readonly canSplit: (name: string) => Promise<boolean>;
 }
 
-/** @throws INVALID_OPTION, and what the option `stateMachine` throws */
+/** What a host needs of the application's machines. */
+export function machineMaker(hostOf: () => Host): MachineMaker {
+  /** Made on trial for the next new partition, which gets it: a machine may have opened files. */
+  let trial: (Order & { readonly machine: StateMachine | undefined }) | undefined;
+  const create = (order: Order): StateMachine | undefined => {
+    const { settings, services } = hostOf();
+    if (trial?.partitionId === order.partitionId && trial.factory === order.factory)
+      return trial.machine;
+    return applicationMachine(settings, order, (bug) => noteBug(services, bug));
+  };
+  return {
+    machineFor(partitionId) {
+      const { control, settings, cluster, replicas } = hostOf();
+      if (partitionId === 0) return systemMachine(control);
+      const factory = factoryOf(settings, cluster.map, spaceHere(replicas, partitionId));
+      const machine = create({ partitionId, factory });
+      if (trial?.partitionId === partitionId) trial = undefined;
+      return machine;
+    },
+    async canSplit(name) {
+      const { settings, cluster, replicas } = hostOf();
+      const factory: Prepared | undefined = settings.machines.get(name);
+      const order = { partitionId: cluster.map.nextPartitionId, factory };
+      await factory?.[prepareKey]?.(order.partitionId);
+      if (replicas.partitions.has(order.partitionId))
+        throw partitionBusy(0, 'another partition has just been created');
+      trial = { ...order, machine: create(order) };
+      return missingMethods(trial.machine) === '';
+    },
+  };
+}
+
+export interface Order {
+  readonly partitionId: PartitionId;
+  readonly factory: MachineFactory | undefined;
+}
+
+/** @throws INVALID_OPTION, and what the factory throws */
 export function applicationMachine(
-  settings: Host['settings'],
-  partitionId: PartitionId,
+  settings: NodeSettings,
+  { partitionId, factory }: Order,
   onBug: (bug: ApplyBug) => void,
 ): StateMachine | undefined {
-  const machine = settings.stateMachine?.(partitionId);
-  if (machine !== undefined && typeof machine?.apply !== 'function') {
+  const machine = factory?.(partitionId);
+  const option = factory === settings.stateMachine ? 'stateMachine' : 'machines';
+  const isDue = machine !== undefined || nameOfMachine(settings, factory) !== undefined;
+  if (isDue && typeof machine?.apply !== 'function') {
     throw invalidOption(
-      'stateMachine',
+      option,
       `did not return a state machine for partition ${partitionId}: it must return an object with apply(), not a promise`,
     );
   }
   if (machine?.snapshot !== undefined && machine.restore === undefined) {
     throw invalidOption(
-      'stateMachine',
+      option,
       `returned a state machine for partition ${partitionId} with snapshot() but without restore(): its state would be lost at a restart`,
     );
   }
   const isHalf = machine?.snapshot === undefined || machine.restore === undefined;
   if (machine?.appliedIndex !== undefined && isHalf) {
     throw invalidOption(
-      'stateMachine',
+      option,
       `returned a state machine for partition ${partitionId} with appliedIndex() but without snapshot() and restore(): new replicas, and those far behind, could not get its state`,
     );
   }
   const typed = instanceOf(machine);
+  if (typed !== undefined && nameOfMachine(settings, factory) === undefined)
+    checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
   return machine;
+}
+
+/**
+ * A name whose machine also runs in a partition of `stateMachine`, through a function around it or
+ * in an earlier version, would get new partitions that hide this state.
+ */
+function checkNotNamed({ machines }: NodeSettings, partitionId: PartitionId, typed: unknown): void {
+  for (const [name, named] of machines) {
+    for (let each: unknown = named; each !== undefined; each = previousOf(each)) {
+      if (each !== typed) continue;
+      throw invalidOption(
+        'machines',
+        `has "${name}", which the option stateMachine runs in partition ${partitionId}; to keep that state, pass the very same value in both options, or leave "${name}" out`,
+      );
+    }
+  }
+}
+
+function previousOf(machine: unknown): unknown {
+  return (machine as { definition?: { previous?: unknown } }).definition?.previous;
 }

@@ -2,15 +2,15 @@
 
 import { withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
-import { hashOfKey, partitionOfKey } from '../cluster/hash-ranges.ts';
+import { hashEnd, hashOfKey, partitionOfHash } from '../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
-import type { Machine } from '../typed/machine.ts';
 import { closeHost } from './closing.ts';
 import {
+  awaitPlaced,
   balanceMethods,
   hasLeft,
   partitionMethods,
@@ -44,6 +44,7 @@ import {
   partitionOf,
   readHere,
   routedVersion,
+  spaceHere,
   submitLeaderWait,
   submitProposal,
   submitTransfer,
@@ -55,7 +56,8 @@ import {
   backUp,
   diagnosisMethods,
   feedOf,
-  machineKeys,
+  keysByMachine,
+  machineMethods,
   metricsOf,
   query,
   queryReplica,
@@ -64,8 +66,6 @@ import {
   routeOf,
   serviceHandle,
   ticketMethods,
-  typedPartition,
-  typedRoute,
   upgradeStatus,
   verify,
   writeOnce,
@@ -102,9 +102,14 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 
 /** The public interface of an open host. */
 export function nodeOf(host: Host): KommanderNode {
+  const byId = partitionMethods(host.control);
   const node: KommanderNode = {
     nodeId: host.settings.nodeId,
-    ...partitionMethods(host.control),
+    ...byId,
+    ...machineMethods(() => owner, host.settings, {
+      ...byId,
+      route: (key) => routeOf(host.services, key),
+    }),
     ...balanceMethods(host.control),
     ...diagnosisMethods(host.services),
     ...ticketMethods(host.services),
@@ -130,8 +135,7 @@ export function nodeOf(host: Host): KommanderNode {
             routedVersion(host.replicas, partitionId),
             probe,
           );
-        const hash =
-          write.key === undefined ? undefined : hashOfKey(write.key, host.cluster.map.keyRouting);
+        const hash = write.key === undefined ? undefined : hashBeside(host, partitionId, write.key);
         return writeOnce(host.services, write, { partitionId, hash }, probe);
       } catch (error) {
         probe.fail(error);
@@ -171,12 +175,7 @@ export function nodeOf(host: Host): KommanderNode {
       options?.replica === undefined
         ? query(host.services, () => partitionId, request, options)
         : queryReplica(host.services, { partitionId, nodeId: options.replica }, request, options),
-    partition: (partitionId, machine) => typedPartition(owner, partitionId, machine),
     service: (machine) => serviceHandle(owner, machine) as never,
-    route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
-      const route = routeOf(host.services, key);
-      return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
-    }) as KommanderNode['route'],
     transferLeadership: async (partitionId, to, options) => {
       const limits = limitsOf(host.replicas, checkedOptions(options), 3 * host.settings.electionMs);
       checkOpen(host.replicas);
@@ -223,8 +222,6 @@ export function nodeOf(host: Host): KommanderNode {
     verify: (partitionId, options) => verify(host.services, partitionId, options),
     rebuild: (partitionId, options) => rebuild(host.services, partitionId, options),
     backup: ({ signal } = {}) => backUp(host.services, signal),
-    partitionOf: (key) =>
-      partitionOfKey(host.cluster.map.ranges, checkedKey(key), host.cluster.map.keyRouting),
     partitionIds: () => partitionIdsOf(host.cluster.map),
     status: (page) => statusOf(host, page),
     upgradeStatus: (options) => upgradeStatus(host.services, options),
@@ -234,22 +231,20 @@ export function nodeOf(host: Host): KommanderNode {
     close: () => closeHost(host),
     [Symbol.asyncDispose]: () => closeHost(host),
   };
+  const machineOf: Owner['machineOf'] = (id) => partitionOf(host.replicas, id).machine;
   const owner: Owner = {
     node,
-    machineOf: (partitionId) => partitionOf(host.replicas, partitionId).machine,
+    machineOf,
     isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
     timeMs: () => Math.floor(host.time.steady.wallMs()),
-    keysOf: (machine) =>
-      machineKeys(
-        {
-          settings: host.settings,
-          map: () => host.cluster.map,
-          machineOf: owner.machineOf,
-          routeAt: (hash) => routeAt(host.services, hash),
-        },
-        machine,
-      ),
+    keysOf: keysByMachine({
+      settings: host.settings,
+      map: () => host.cluster.map,
+      machineOf,
+      routeAt: (hash) => routeAt(host.services, hash),
+      awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
+    }),
   };
   return node;
 }
@@ -329,9 +324,20 @@ function namedPartition(
   partitionId: PartitionId,
   key?: string | Uint8Array,
 ): Partition {
-  const { ranges, keyRouting } = host.cluster.map;
-  if (isMerged(host.cluster.map, partitionId)) throw partitionMoved(partitionId);
-  if (key !== undefined && partitionOfKey(ranges, checkedKey(key), keyRouting) !== partitionId)
+  const { map } = host.cluster;
+  if (isMerged(map, partitionId)) throw partitionMoved(partitionId);
+  // A partition that this map lacks has no known hash space.
+  if (map.machines.length > 0) partitionOf(host.replicas, partitionId);
+  if (
+    key !== undefined &&
+    partitionOfHash(map.ranges, hashBeside(host, partitionId, key)) !== partitionId
+  )
     throw partitionMoved(partitionId);
   return partitionOf(host.replicas, partitionId);
+}
+
+/** The hash of a key in the hash space of a partition. @throws INVALID_ARGUMENT */
+function hashBeside(host: Host, partitionId: PartitionId, key: string | Uint8Array): number {
+  const space = spaceHere(host.replicas, partitionId) ?? 0;
+  return space * hashEnd + hashOfKey(checkedKey(key), host.cluster.map.keyRouting);
 }

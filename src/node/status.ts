@@ -1,7 +1,7 @@
 // The status of a node as plain values, for operators and programs.
 
 import { hashOfKey } from '../cluster/hash-ranges.ts';
-import { partitionIdsOf } from '../cluster/partition-map.ts';
+import { machineField, partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { partsOf, shownMember } from './control/index.ts';
 import type { Host } from './host.ts';
@@ -82,6 +82,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
   const { raft } = partition;
   return {
     partitionId: partition.id,
+    ...machineField(host.cluster.map, partition.id),
     hasReplica: hasReplica(partition),
     role: raft.role,
     term: raft.currentTerm,

@@ -4,6 +4,7 @@
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
 import { harmless } from '../base/shown-json.ts';
+import { plainHashes } from '../cluster/hash-ranges.ts';
 import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import { baseDescriptor } from '../node/replica/snapshots/stored.ts';
@@ -168,7 +169,8 @@ function contentOf(type: string, data: Uint8Array): Content {
 }
 
 function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): Content {
-  const data = `${kind}: hashes ${range.fromHash} … ${range.endHash - 1} go from partition ${sourceId} to ${targetId}, version ${version}`;
+  const { fromHash, endHash } = plainHashes(range);
+  const data = `${kind}: hashes ${fromHash} … ${endHash - 1} go from partition ${sourceId} to ${targetId}, version ${version}`;
   if (kind !== 'merge') return { data };
   return { data, neededBase: { partitionId: sourceId, rangeVersion: version } };
 }

@@ -32,7 +32,7 @@ import { emptyState, type State, type StoredLease } from './state.ts';
 import { wakeAll } from './waiting.ts';
 
 export interface RecipesOptions {
-  /** The partition that runs `recipeMachine` (default 1). */
+  /** The partition that runs `recipeMachine`. Default: the one of its name in `machines`, or 1. */
   readonly partitionId?: PartitionId;
   /** The clock of the node, if it was given one. */
   readonly clock?: Clock;
@@ -82,13 +82,13 @@ export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachi
  *   INVALID_OPTION
  */
 export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): Recipes {
-  const { partitionId = 1, clock = systemClock, ...others } = options;
+  const { partitionId, clock = systemClock, ...others } = options;
   const [option] = typeof options === 'object' ? Object.keys(others) : [String(options)];
   if (option !== undefined) {
     const message = `option ${option} is unknown; the options are partitionId, clock`;
     throw new KommanderError(message, { code: 'INVALID_OPTION', details: { option } });
   }
-  const partition = node.partition(partitionId, recipeMachine);
+  const partition = partitionOf(node, partitionId);
   const closing = new AbortController();
   const context: Context = {
     node,
@@ -133,6 +133,27 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   };
 }
 
+function partitionOf(node: KommanderNode, partitionId?: PartitionId): Context['partition'] {
+  if (partitionId !== undefined) return node.partition(partitionId, recipeMachine);
+  try {
+    return node.partition(recipeMachine);
+  } catch (error) {
+    // The option `stateMachine` may give the recipes to several partitions.
+    if (!isKommanderError(error) || !node.partitionIds().includes(1)) throw error;
+    return node.partition(1, recipeMachine);
+  }
+}
+
+/** Undefined until the partition exists. */
+function idOf({ partition }: Context): PartitionId | undefined {
+  try {
+    return partition.partitionId;
+  } catch (error) {
+    if (isKommanderError(error, 'NO_LEADER')) return undefined;
+    throw error;
+  }
+}
+
 const lastStates: ReadonlySet<string> = new Set(['closing', 'closed', 'failed', 'removed']);
 
 /** Resolves when the recipes are closed, or the node has stopped. */
@@ -154,11 +175,11 @@ const closingMsMax = 1_000;
 
 /** Resolves when the recipes are closed, and their last writes are done. */
 async function keepWaking(context: Context): Promise<void> {
-  const { node, clock, closed, partition } = context;
+  const { node, clock, closed } = context;
   let isDue = false;
   // Wakes the calls once for all the entries of a turn.
   const onChange = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
-    if (isDue || partitionId !== partition.partitionId) return;
+    if (isDue || partitionId !== idOf(context)) return;
     isDue = true;
     queueMicrotask(() => {
       isDue = false;

@@ -4,6 +4,7 @@
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
+import type { PlainMethods as PlainForms } from '../node/services/routing/machine-methods.ts';
 import type {
   CommitResult,
   ReadOptions,
@@ -60,7 +61,8 @@ type PlainMethods<IsAsync extends boolean> = {
 };
 
 export type SyncMethods = PlainMethods<false>;
-export type ProxiedMethods = Omit<PlainMethods<true>, 'read'>;
+export type ProxiedMethods = Omit<PlainMethods<true>, 'read' | 'mergePartitions'> &
+  Pick<PlainForms, 'splitPartition' | 'mergePartitions'>;
 
 /** `rangeVersion` comes from the map by which the application has chosen the partition. */
 export interface WritingMethods {
@@ -87,6 +89,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     partitionId: PartitionId,
     options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
   ): Promise<void>;
+  awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   backup(sink: Sink<Uint8Array>, options: { readonly signal: AbortSignal }): Promise<void>;
 }
 
@@ -136,8 +139,8 @@ export interface ApplicationHandlers extends MachineHandlers {
 }
 
 export interface MachineHandlers {
-  /** Undefined: the partition has no machine. */
-  shapeOf(id: PartitionId): Shape | undefined;
+  /** Undefined: the partition has no machine. Without a name, the option `stateMachine` is meant. */
+  shapeOf(id: PartitionId, name: string | undefined): Shape | undefined;
   forgetMachine(id: PartitionId): void;
   agenda(id: PartitionId): Agenda | Promise<Agenda>;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
@@ -234,6 +237,7 @@ export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>
       | AdapterName
       | 'discovery'
       | 'stateMachine'
+      | 'machines'
       | 'clock'
       | 'logger'
       | 'listeners'
@@ -243,6 +247,8 @@ export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>
   >;
   readonly discovery: Pick<Discovery, 'fixedNodes'> | undefined;
   readonly hasMachines: boolean;
+  /** The names of the option `machines`, each with whether it is also `stateMachine`. */
+  readonly names: readonly (readonly [name: string, isStateMachine: boolean])[];
   readonly hasLogger: boolean;
   readonly eventNames: readonly (keyof NodeEvents)[];
 }

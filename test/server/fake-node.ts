@@ -221,6 +221,7 @@ export function fakeService(partitionCount = 2): FakeService {
       changes: [],
     }),
     createPartition: needsRealNode,
+    removeMachine: () => Promise.reject(new Error('the server has no named machines')),
     removePartition: needsRealNode,
     splitPartition: needsRealNode,
     mergePartitions: needsRealNode,

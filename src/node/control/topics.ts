@@ -4,6 +4,7 @@ import type { Topic } from '../peers/index.ts';
 import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
+import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, stepTopic } from './partitions/range-calls.ts';
 import type { Control } from './state/context.ts';
 
@@ -13,6 +14,7 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   mapVersionTopic,
   stepTopic,
   replicaTopic,
+  machinesTopic,
   clockTopic,
   ...balanceTopics,
 ];

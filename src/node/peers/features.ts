@@ -79,7 +79,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
         genesis.gaps !== undefined || releases.clusterLevel >= levelOf(6),
     },
   },
-  services: { generation: 6, title: 'typed services', stored: {} },
+  services: {
+    generation: 6,
+    title: 'typed services',
+    stored: { isUsed: ({ cluster: { map } }) => map.machines.length > 0 },
+  },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
@@ -209,7 +213,7 @@ const gates: Readonly<Record<GatedName, Gate>> = {
       ),
   },
   services: {
-    isPassed: () => false,
+    isPassed: ({ map }) => map.machines.length > 0,
     earlier: 'runs an earlier version: upgrade all nodes first',
     refused: servicesRefused,
     unheard: ([peer = '']) =>

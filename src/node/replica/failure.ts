@@ -34,6 +34,11 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
   failCallers(replicas, partition, error);
 }
 
+/** Keeps a replica that has not begun from running, which is no failure; or lets it begin. */
+export function keepStopped(partition: Partition, reason: KommanderError | undefined): void {
+  partition.stopped = reason;
+}
+
 /** Ends a partition that has left the map. @param gone for the callers whose calls had no effect */
 export function retirePartition(
   replicas: Replicas,

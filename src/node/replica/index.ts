@@ -62,7 +62,7 @@ export { endSnapshots } from './loop/closing.ts';
 export { handleDurable } from './loop/durable.ts';
 export { receiveForPartition } from './loop/inbox.ts';
 export { losePeer } from './loop/lost-peers.ts';
-export { openAdded, openStoredPartition, stopReplica } from './loop/opening.ts';
+export { openAdded, openStoredPartition, startNamed, stopReplica } from './loop/opening.ts';
 export { sweepPartitions } from './loop/partition-ticks.ts';
 export { runTurn } from './loop/ready-loop.ts';
 export { restoreAll } from './loop/replaying.ts';
@@ -101,6 +101,7 @@ export { isAtVersion, routedVersion, securedVersion, stepIn } from './ranges/fen
 export { campaignEagerly, repeatCampaigns } from './ranges/first-leader.ts';
 export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
 export { missingMethods } from './ranges/range-machine.ts';
+export { reviewSpaces, spaceHere } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf } from './replicas.ts';

@@ -2,6 +2,7 @@
 // node is open.
 
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
+import { hashEnd } from '../../cluster/hash-ranges.ts';
 import type { ReplicateOptions, WaitOptions } from './api/calls.ts';
 import { badArgument } from './bad-argument.ts';
 import { nowMs, type Shared } from './context.ts';
@@ -60,4 +61,10 @@ export function checkOpen(shared: Shared): void {
 
 export function restMs(shared: Shared, { deadlineMs }: WaitLimits): number {
   return Math.max(1, Math.floor(deadlineMs - nowMs(shared)));
+}
+
+/** Checks the option `at` of a split or merge. @throws INVALID_ARGUMENT */
+export function checkedHash(at: number | undefined): number | undefined {
+  if (at === undefined || (Number.isInteger(at) && at >= 0 && at < hashEnd)) return at;
+  throw badArgument('at', `${at} is not a hash, 0 to ${hashEnd - 1}`);
 }

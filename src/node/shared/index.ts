@@ -46,6 +46,7 @@ export type {
   PartitionChangeOptions,
   PartitionInfo,
   PartitionMethods,
+  SplitOptions,
 } from './api/map.ts';
 export type { MemoryLimit, MemoryStatus, StateSize } from './api/memory.ts';
 export type {
@@ -68,7 +69,7 @@ export type {
   SetMembersResult,
   StatusOptions,
 } from './api/node.ts';
-export type { NodeOptions } from './api/options.ts';
+export type { MachineFactory, NodeOptions } from './api/options.ts';
 export type {
   QueryOptions,
   Route,
@@ -89,6 +90,7 @@ export type {
 } from './api/upgrade.ts';
 export { badArgument } from './bad-argument.ts';
 export {
+  checkedHash,
   checkedOptions,
   checkOpen,
   limitsIn,
@@ -203,9 +205,18 @@ export {
   type SnapshotPart,
   storedName,
 } from './formats/snapshot-descriptor.ts';
+export { encodeSpaces, storedSpaces } from './formats/spaces.ts';
 export { isReserved, isSystemType, reservedPrefix, systemTypes } from './formats/system-types.ts';
 export { formingReason } from './forming-reason.ts';
 export { enterState, newLifecycle, takeRequestId } from './lifecycle.ts';
+export {
+  factoryOf,
+  machinesMax,
+  nameOfMachine,
+  renamingRefusal,
+  spaceOfName,
+  unrecordedNames,
+} from './machine-options.ts';
 export { exhaustedLimit, fullnessOf, usesOf } from './memory/limits.ts';
 export {
   areLabels,

@@ -27,6 +27,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import { guardedClock } from './adapters.ts';
 import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
+import { areMachines, type MachineOptions, machinesMax } from './machine-options.ts';
 import { processGauge } from './memory/process-gauge.ts';
 
 /** All first members, with their endpoints if the list contains them. */
@@ -42,14 +43,19 @@ type CheckedOptions = WithDefaults<
   | 'zone'
   | 'discovery'
   | 'stateMachine'
+  | 'machines'
   | 'evidenceDirectory'
   | 'memoryGauge'
 >;
 
 /** The checked options with their defaults, and what is derived from them. */
 export interface NodeSettings
-  extends Omit<CheckedOptions, 'members' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'> {
+  extends Omit<
+    CheckedOptions,
+    'members' | 'machines' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'
+  > {
   readonly members: FirstMembers | undefined;
+  readonly machines: MachineOptions['machines'];
   /** Where to find a cluster besides discovery. Set only with `join` or `bootstrapExpect`. */
   readonly join: readonly Endpoint[] | undefined;
   readonly hasDiscovery: boolean;
@@ -105,6 +111,10 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   transport: { ...anAdapter, isRequired: true },
   discovery: anAdapter,
   stateMachine: aFunction,
+  machines: {
+    expected: `an object with up to ${machinesMax} machines by name, such as { shows, recipes }`,
+    accepts: areMachines,
+  },
   worker: { ...aFlag, byDefault: false },
   clock: { expected: 'a Clock', accepts: isObject, byDefault: systemClock },
   seed: {
@@ -194,6 +204,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     members,
     join,
     hasDiscovery: discovery !== undefined,
+    machines: new Map(Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))),
     labels: checked.labels.toSorted(),
     clock: guardedClock(checked.clock, logger),
     logger,

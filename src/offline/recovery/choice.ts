@@ -3,7 +3,7 @@
 // (docs/internals/storage.md#recovery).
 
 import { must } from '../../base/assert.ts';
-import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
+import type { Hashes } from '../../cluster/hash-ranges.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type History, historyOf } from './history.ts';
@@ -98,11 +98,11 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
     each.fromHash,
     each.endHash,
   ]);
-  const starts = [...new Set(ends)].filter((hash) => hash < hashEnd).sort((a, b) => a - b);
-  const pieces = starts.map(
-    (fromHash, at): Piece => ({
-      fromHash,
-      endHash: starts[at + 1] ?? hashEnd,
+  const starts = [...new Set(ends)].sort((a, b) => a - b);
+  const pieces = starts.slice(1).map(
+    (endHash, at): Piece => ({
+      fromHash: starts[at] ?? 0,
+      endHash,
       ownerId: 0,
       stage: undefined,
     }),
@@ -132,7 +132,8 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   for (const stage of stages.filter((each) => isUnplaced(history, each))) {
     for (const piece of everIn(stage)) piece.stage ??= stage;
   }
-  return pieces;
+  // The other pieces are in hash spaces that the cluster has removed.
+  return pieces.filter(({ ownerId }) => ownerId !== 0);
 }
 
 /**

@@ -94,6 +94,10 @@ function nextSystem(
 }
 
 function noteChanges(ranges: Ranges, map: PartitionMap): void {
+  // No survivor need have stored a map with the partitions of a new machine.
+  const lastId = map.nextPartitionId - 1;
+  if (map.entries.get(lastId)?.range !== undefined && !ranges.has(lastId))
+    noteEntries(ranges, map.entries.values());
   for (const change of map.changes) {
     if (change.phase !== 'settling') noteEntries(ranges, handedOver(map, change));
     noteHandover(ranges, change);

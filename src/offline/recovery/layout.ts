@@ -2,7 +2,7 @@
 // so the new nodes make the states at their first start. A split without members only deletes its
 // range: that is how a log gives up keys.
 
-import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
+import { type Hashes, spaceAround, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { checkedMap, type RangeStep } from '../../cluster/map-format.ts';
 import {
   anywhere,
@@ -37,11 +37,14 @@ export interface NewLog {
 export interface Layout {
   readonly map: PartitionMap;
   readonly logs: readonly NewLog[];
+  /** The hash spaces of the logs that the map does not list. */
+  readonly spaces: ReadonlyMap<PartitionId, number>;
 }
 
 interface Draft {
   readonly choice: Choice;
   readonly logs: NewLog[];
+  readonly spaces: Map<PartitionId, number>;
   readonly takenIds: Set<PartitionId>;
   /** Partitions that continue their own logs. Feeds may follow splits between them. */
   readonly continuedIds: ReadonlySet<PartitionId>;
@@ -59,6 +62,7 @@ export function layOut(choice: Choice): Layout {
   const draft: Draft = {
     choice,
     logs: [],
+    spaces: new Map(),
     takenIds: new Set(partitions.map(({ partitionId }) => partitionId)),
     continuedIds: new Set(continued.map(({ partitionId }) => partitionId)),
     nobodyId: undefined,
@@ -78,7 +82,7 @@ export function layOut(choice: Choice): Layout {
     changes: [],
     sites: [],
   };
-  return { map: checkedMap(map), logs };
+  return { map: checkedMap(map), logs, spaces: draft.spaces };
 }
 
 function addPartition(draft: Draft, chosen: Chosen): MapEntry {
@@ -114,10 +118,11 @@ function partsOf(prefix: Prefix | undefined): Prefix[] {
 /** The hashes that the stage may have, and that belong to other partitions. */
 function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
   if (range === undefined || stage === undefined) return [];
-  const had = isRangeDoubted(history, stage) ? undefined : rangeOf(history, stage);
+  const known = isRangeDoubted(history, stage) ? undefined : rangeOf(history, stage);
+  const had = known ?? spaceAround(range.fromHash);
   return [
-    { fromHash: had?.fromHash ?? 0, endHash: range.fromHash },
-    { fromHash: range.endHash, endHash: had?.endHash ?? hashEnd },
+    { fromHash: had.fromHash, endHash: range.fromHash },
+    { fromHash: range.endHash, endHash: had.endHash },
   ].filter(({ fromHash, endHash }) => fromHash < endHash);
 }
 
@@ -131,19 +136,19 @@ function stepsOf(
       const source = part.sources.get(index);
       const own = { ...step, sourceId: partitionId };
       if (source !== undefined) {
+        const sourceId = addSource(draft, source, partitionId);
+        draft.spaces.set(sourceId, spaceOfHash(step.range.fromHash));
         steps.set(index, {
           ...step,
-          sourceId: addSource(draft, source, partitionId),
+          sourceId,
           targetId: partitionId,
         });
       } else if (own.kind !== 'split') {
         if (sealedFor !== undefined) steps.set(index, { ...own, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
         // From here on it is the log of the split's target, which has the upper hashes.
-        steps.set(
-          index,
-          deletion(draft, { ...own, range: { fromHash: 0, endHash: step.range.fromHash } }),
-        );
+        const range = { ...spaceAround(step.range.fromHash), endHash: step.range.fromHash };
+        steps.set(index, deletion(draft, { ...own, range }));
       } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {
         steps.set(index, { ...own, voters: [], learners: [] });
       } else steps.set(index, deletion(draft, own));

@@ -14,6 +14,7 @@ import {
   restoredGenesis,
 } from '../../node/shared/formats/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
+import { encodeSpaces } from '../../node/shared/formats/spaces.ts';
 import { checkMembers } from '../../node/shared/options.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
@@ -69,7 +70,7 @@ export async function prepareRecovery(
   const roster = genesisState(checkMembers(members), 1);
   const survivors = await survivorsIn(stores);
   const choice = choose(survivors);
-  const { map, logs } = layOut(choice);
+  const { map, logs, spaces } = layOut(choice);
   const clock = clockOf(survivors);
   const seed = JSON.stringify([
     survivors.map(({ nonce }) => nonce),
@@ -108,6 +109,8 @@ export async function prepareRecovery(
     async *items(member) {
       yield* logItems(contents);
       yield { kind: 'metadata', name: metaKeys.genesis, value: encodeGenesis(genesisOf(member)) };
+      if (map.machines.length > 0)
+        yield { kind: 'metadata', name: metaKeys.spaces, value: encodeSpaces(spaces) };
       yield { kind: 'metadata', name: metaKeys.nodeId, value: utf8Bytes(member.nodeId) };
       yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
     },

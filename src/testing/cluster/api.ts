@@ -1,7 +1,7 @@
 // The public types of `testCluster`.
 
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import type { NodeOptions } from '../../node/shared/api/options.ts';
+import type { MachineFactory, NodeOptions } from '../../node/shared/api/options.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 
@@ -46,8 +46,11 @@ export interface TestCluster extends AsyncDisposable {
   readonly timeMs: number;
   /** A node that runs; by default the first that is not isolated. A restart makes a new object. */
   node(nodeId?: NodeId): KommanderNode;
-  /** Waits until a node that is not isolated leads the partition (default 1), and names it. */
-  leaderOf(partitionId?: PartitionId): Promise<NodeId>;
+  /**
+   * Waits until a node that is not isolated leads a partition, and names it. A machine stands for
+   * its partition that owns `key`. Default: the first partition.
+   */
+  leaderOf(partition?: PartitionId | MachineFactory, key?: string | Uint8Array): Promise<NodeId>;
   /**
    * Starts a stopped node with its data. A node with a new id joins the cluster. `options` replace
    * those of the node's last start.

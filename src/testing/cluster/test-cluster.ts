@@ -8,6 +8,7 @@ import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { unrecordedNames } from '../../node/shared/machine-options.ts';
 import { excuseLateness } from '../../node/ticker.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
@@ -101,10 +102,14 @@ function faceOf(cluster: Cluster): TestCluster {
         nodeId === undefined ? 'no node runs and is connected' : `"${nodeId}" is stopped`;
       throw invalidArgument('nodeId', what);
     },
-    leaderOf: (partitionId = 1) =>
-      waitFor(cluster, `partition ${partitionId} has no leader`, () =>
-        agreedLeader(cluster, partitionId),
-      ),
+    leaderOf(given, key = '') {
+      const subject = typeof given === 'number' ? `partition ${given}` : 'the partition';
+      return waitFor(cluster, `${subject} has no leader`, () => {
+        const [node] = connected(cluster);
+        const id = typeof given === 'function' ? node?.partitionOf(key, given) : given;
+        return agreedLeader(cluster, id ?? node?.partitionIds()[1] ?? 1);
+      });
+    },
     start: (nodeId, options) => start(cluster, nodeId, options),
     stop: (nodeId) => stop(cluster, nodeId, 'orderly'),
     crash: (nodeId) => stop(cluster, nodeId, 'silently'),
@@ -256,10 +261,20 @@ function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | unde
 }
 
 function isSettled(cluster: Cluster): boolean {
+  if ([...cluster.seats.values()].some(isNaming)) return false;
   const replicas = connected(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
     const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);
     const leader = alive.find(({ role }) => role === 'leader');
     return alive.every(({ lastApplied }) => lastApplied === leader?.lastIndex);
   });
+}
+
+/** Whether a node waits for the partitions of a machine, and no other node's options prevent them. */
+function isNaming({ running, isIsolated }: Seat): boolean {
+  if (running === undefined || isIsolated) return false;
+  const { settings, cluster, control } = running.host;
+  const { obstacle } = control.partitionWork.naming;
+  if (obstacle?.retryable === false || obstacle?.code === 'UPGRADE_NEEDED') return false;
+  return unrecordedNames(settings, cluster.map).length > 0;
 }

@@ -6,6 +6,7 @@ import { checkAccepted } from '../../node/calls.ts';
 import { applicationMachine } from '../../node/machines.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
+import type { MachineFactory } from '../../node/shared/api/options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import { joined } from '../../node/shared/state-stream.ts';
@@ -37,6 +38,7 @@ import { receiveAll, type Sink, sendAll } from '../streams.ts';
 import { Results } from './results.ts';
 
 interface Replica {
+  readonly factory: MachineFactory | undefined;
   readonly machine: StateMachine | undefined;
   /**
    * The machine has applied all commands up to this index, and none after. The node's thread may
@@ -68,15 +70,13 @@ export class Machines {
    * Creates the machine when either thread first needs it.
    * @throws INVALID_OPTION, and what the option `stateMachine` throws
    */
-  replica(id: PartitionId): Replica {
-    let replica = this.#replicas.get(id);
-    if (replica === undefined) {
-      replica = {
-        machine: id === 0 ? undefined : applicationMachine(this.#settings, id, this.#onBug),
-        index: 0,
-      };
-      this.#replicas.set(id, replica);
-    }
+  replica(id: PartitionId, factory: MachineFactory | undefined): Replica {
+    const known = this.#replicas.get(id);
+    if (known !== undefined) return known;
+    if (id === 0 || factory === undefined) return { factory, machine: undefined, index: 0 };
+    const machine = applicationMachine(this.#settings, { partitionId: id, factory }, this.#onBug);
+    const replica = { factory, machine, index: 0 };
+    this.#replicas.set(id, replica);
     return replica;
   }
 
@@ -89,10 +89,10 @@ export class Machines {
     // The cast is safe, because a stand-in calls only the methods that its machine has.
     const of = (id: PartitionId) => {
       this.#used.add(id);
-      return this.replica(id).machine as Required<StateMachine>;
+      return this.#replicas.get(id)?.machine as Required<StateMachine>;
     };
     return {
-      shapeOf: (id) => this.#shapeOf(id),
+      shapeOf: (id, name) => this.#shapeOf(id, name),
       forgetMachine: (id) => void this.#replicas.delete(id),
       agenda: (id) => of(id).agenda(),
       apply: (id, entries) => this.#apply(of(id), id, entries),
@@ -132,8 +132,12 @@ export class Machines {
     return { reading: this.#settings.memoryGauge?.read(needs), uses };
   }
 
-  #shapeOf(id: PartitionId): Shape | undefined {
-    const { machine } = this.replica(id);
+  #shapeOf(id: PartitionId, name: string | undefined): Shape | undefined {
+    const { stateMachine, machines } = this.#settings;
+    const factory = name === undefined ? stateMachine : machines.get(name);
+    // A machine that was made on trial may have lost its id to another one.
+    if (this.#replicas.get(id)?.factory !== factory) this.#replicas.delete(id);
+    const { machine } = this.replica(id, factory);
     if (machine === undefined) return undefined;
     const definition = instanceOf(machine)?.machine;
     if (definition !== undefined && !this.#definitionIds.has(definition))

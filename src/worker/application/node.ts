@@ -3,17 +3,14 @@
 // results are plain data.
 
 import { isKommanderError } from '../../base/errors.ts';
-import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
-import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
+import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
+import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
-import { machineKeys } from '../../node/services/routing/machine-keys.ts';
 import { serviceHandle } from '../../node/services/routing/service-handles.ts';
-import {
-  type Owner,
-  typedPartition,
-  typedRoute,
-} from '../../node/services/routing/typed-handles.ts';
+import { keysByMachine } from '../../node/services/routing/machine-keys.ts';
+import { machineMethods } from '../../node/services/routing/machine-methods.ts';
+import type { Owner } from '../../node/services/routing/typed-handles.ts';
 import type { CommitResult, ReadOptions } from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
@@ -21,12 +18,12 @@ import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
+import { factoryOf } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import { aborted } from '../../node/shared/wait.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import type { Machine } from '../../typed/machine.ts';
 import type {
   Methods,
   ProxiedMethods,
@@ -50,27 +47,27 @@ export interface Parts {
 }
 
 export function nodeProxy(parts: Parts): KommanderNode {
-  const { nodeId } = parts.settings;
-  const { thread, view, machines, events, close } = parts;
+  const { settings, thread, view, machines, events, close } = parts;
+  const { nodeId } = settings;
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
-    ((...given: Parameters<Methods[Name]>) => thread.call(name, given)) as ProxiedMethods[Name];
+    ((...given: Parameters<Methods[Name]>) =>
+      thread.call(name, given)) as unknown as ProxiedMethods[Name];
   const node: KommanderNode = {
     nodeId,
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),
     explain: proxied('explain'),
     explainBalance: proxied('explainBalance'),
-    mergePartitions: proxied('mergePartitions'),
     overview: proxied('overview'),
     query: proxied('query'),
     readmit: proxied('readmit'),
     rebuild: proxied('rebuild'),
+    removeMachine: proxied('removeMachine'),
     removePartition: proxied('removePartition'),
     rollback: proxied('rollback'),
     setBalance: proxied('setBalance'),
     setMembers: proxied('setMembers'),
     setPlacement: proxied('setPlacement'),
-    splitPartition: proxied('splitPartition'),
     tickets: proxied('tickets'),
     transferLeadership: proxied('transferLeadership'),
     upgradeStatus: proxied('upgradeStatus'),
@@ -92,12 +89,12 @@ export function nodeProxy(parts: Parts): KommanderNode {
       machines.noteIndex(id, position.index);
       return position;
     },
-    partition: (id, machine) => typedPartition(owner, id, machine),
     service: (machine) => serviceHandle(owner, machine) as never,
-    route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
-      const route = routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting));
-      return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
-    }) as KommanderNode['route'],
+    ...machineMethods(() => owner, settings, {
+      route: (key) => routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting)),
+      splitPartition: proxied('splitPartition'),
+      mergePartitions: proxied('mergePartitions'),
+    }),
     entries: (id, options) => feedFrom(thread, id, options),
     backup: (options) =>
       streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
@@ -108,7 +105,6 @@ export function nodeProxy(parts: Parts): KommanderNode {
 
     isLeader: (id) => view.followed(id) === nodeId,
     leaderOf: (id) => view.leaderOf(id),
-    partitionOf: (key) => partitionOfKey(view.map().ranges, checkedKey(key), view.map().keyRouting),
     partitionIds: () => partitionIdsOf(view.map()),
     partitionMap() {
       // Refreshes the copy of the map, so that a call which the application routes by this answer
@@ -135,25 +131,32 @@ export function nodeProxy(parts: Parts): KommanderNode {
     close,
     [Symbol.asyncDispose]: close,
   };
+  const replicaOf = (id: PartitionId): ReturnType<Machines['replica']> => {
+    const map = view.map();
+    // Only the node's thread knows the machine of a partition that this copy of the map lacks.
+    const isKnown = map.entries.has(id) || settings.machines.size === 0;
+    return machines.replica(id, isKnown ? factoryOf(settings, map, spaceOf(map, id)) : undefined);
+  };
+  const machineOf: Owner['machineOf'] = (id) => {
+    view.checkKnown(id);
+    return replicaOf(id).machine;
+  };
   const owner: Owner = {
     node,
-    machineOf(id) {
-      view.checkKnown(id);
-      return machines.replica(id).machine;
-    },
+    machineOf,
     isMerged: (id) => isMerged(view.map(), id),
-    indexOf: (id) => machines.replica(id).index,
     timeMs: () => Math.floor(parts.settings.clock.wallMs()),
-    keysOf: (machine) =>
-      machineKeys(
-        {
-          settings: parts.settings,
-          map: () => view.map(),
-          machineOf: owner.machineOf,
-          routeAt: (hash) => routeAt(parts, hash),
-        },
-        machine,
-      ),
+    indexOf: (id) => replicaOf(id).index,
+    keysOf: keysByMachine({
+      settings,
+      map: () => view.map(),
+      machineOf,
+      routeAt: (hash) => routeAt(parts, hash),
+      async awaitPlaced(name, options) {
+        await thread.call('awaitPlaced', [name, options]);
+        view.isMapStale = true;
+      },
+    }),
   };
   return node;
 }

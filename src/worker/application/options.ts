@@ -19,6 +19,7 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     transport,
     discovery,
     stateMachine,
+    machines = {},
     clock,
     logger,
     listeners,
@@ -37,6 +38,7 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     transport: sentBlueprint(channel, 'transport', transport),
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
     hasMachines: stateMachine !== undefined,
+    names: Object.entries(machines).map(([name, each]) => [name, each === stateMachine]),
     hasLogger: logger !== undefined,
     eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],
   };

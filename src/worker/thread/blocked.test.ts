@@ -104,9 +104,11 @@ test('lines of the log and events beyond their limits are dropped and counted', 
 
 test('64 MiB of queries wait, and further ones are refused', async () => {
   const { channel, wake } = blockedApplication();
-  const machine = new StandIns(channel).create(1);
+  const machine = new StandIns(channel)
+    .factories({ hasMachines: true, names: [] })
+    .stateMachine?.(1);
   const request = new Uint8Array(1_048_576);
-  const query = async () => machine.query?.(request);
+  const query = async () => machine?.query?.(request);
   const waiting = Array.from({ length: 64 }, query);
   await assert.rejects(query(), { code: 'QUEUE_FULL' });
   await Promise.all([...waiting, wake()]);

@@ -1,6 +1,7 @@
 // Makes the application's asynchronous calls on the node. Most calls need no translation. This file
 // translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
+import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Host } from '../../node/host.ts';
 import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
@@ -91,6 +92,7 @@ function methodsOf(parts: Parts): Methods {
         node.entries(id, wantsMoves ? { ...options, onMove } : options),
       );
     },
+    awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
     backup: (sink, options) => sendAll(channel, sink, node.backup(options)),
     async splitPartition(id, options) {
       await standIns.prepareSplit(id);

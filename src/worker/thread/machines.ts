@@ -4,9 +4,12 @@
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
+import { machineField } from '../../cluster/partition-map.ts';
 import type { Host } from '../../node/host.ts';
+import { prepareKey } from '../../node/machines.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { MachineFactory, NodeOptions } from '../../node/shared/api/options.ts';
 import type {
   KeyRange,
   SnapshotBytes,
@@ -19,6 +22,7 @@ import { instanceKey } from '../../typed/machine.ts';
 import { flatEntries } from '../entries.ts';
 import type {
   ChannelToApplication,
+  SentOptions,
   SentRange,
   SentSnapshot,
   SentState,
@@ -30,13 +34,19 @@ import { resultsOf, standInCodec } from './results.ts';
 
 type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
 
+/** The shape of a partition's machine, if that has this name. */
+interface Known {
+  readonly name: string | undefined;
+  readonly shape: Shape | undefined;
+}
+
 /** The bytes of clients' queries and commands that may wait for the application. */
 const askedBytesMax = 67_108_864;
 
 export class StandIns {
   readonly gauge: StandInGauge;
   readonly #channel: ChannelToApplication;
-  readonly #shapes = new Map<PartitionId, Shape | undefined>();
+  readonly #shapes = new Map<PartitionId, Known>();
   #provisionalCount = 0;
   #askedBytes = 0;
   /** Until the node has peers, nobody suffers if this thread waits for the application. */
@@ -62,19 +72,40 @@ export class StandIns {
     });
   }
 
+  /** The options `stateMachine` and `machines` of the node in this thread. */
+  factories({
+    hasMachines,
+    names,
+  }: Pick<SentOptions, 'hasMachines' | 'names'>): Pick<NodeOptions, 'stateMachine' | 'machines'> {
+    const factoryOf = (name: string | undefined): MachineFactory =>
+      Object.assign((id: PartitionId) => this.#create(id, name), {
+        [prepareKey]: (id: PartitionId) => this.#prepare(id, name),
+      });
+    const stateMachine = factoryOf(undefined);
+    const machines = Object.fromEntries(
+      names.map(([name, isStateMachine]) => [
+        name,
+        isStateMachine ? stateMachine : factoryOf(name),
+      ]),
+    );
+    return hasMachines ? { stateMachine, machines } : { machines };
+  }
+
   /**
-   * Serves as the option `stateMachine`. The node needs to know the machine's methods at once, but
-   * a running node waits only one tick for them, and then gets a provisional machine.
+   * The node needs to know the machine's methods at once, but a running node waits only one tick for
+   * them, and then gets a provisional machine.
    */
-  create(id: PartitionId): StateMachine {
-    if (!this.#shapes.has(id)) {
+  #create(id: PartitionId, name: string | undefined): StateMachine {
+    if (!this.#shapes.has(id) || this.#shapes.get(id)?.name !== name) {
       const waitMs = this.#hasPeers ? this.#host.settings.tickMs : Infinity;
       const asked =
-        this.#provisionalCount > 0 ? undefined : this.#channel.callSync(waitMs, 'shapeOf', id);
-      if (asked === undefined) return this.#provisional(id);
-      this.#shapes.set(id, asked.answer);
+        this.#provisionalCount > 0
+          ? undefined
+          : this.#channel.callSync(waitMs, 'shapeOf', id, name);
+      if (asked === undefined) return this.#provisional(id, name);
+      this.#shapes.set(id, { name, shape: asked.answer });
     }
-    const shape = this.#shapes.get(id);
+    const shape = this.#shapes.get(id)?.shape;
     return (shape && shaped(this.#standIn(id), shape)) as StateMachine;
   }
 
@@ -83,9 +114,19 @@ export class StandIns {
    * not be provisional.
    */
   async prepareSplit(sourceId: PartitionId): Promise<void> {
-    if (this.#shapes.get(sourceId)?.definitionId === undefined) return;
-    const id = this.#host.cluster.map.nextPartitionId;
-    this.#shapes.set(id, await this.#channel.call('shapeOf', id));
+    const { map } = this.#host.cluster;
+    if (machineField(map, sourceId).machine !== undefined) return;
+    if (this.#shapes.get(sourceId)?.shape?.definitionId === undefined) return;
+    await this.#prepare(map.nextPartitionId, undefined);
+  }
+
+  /** Learns the shape of a machine on trial, unless a partition has taken the id. */
+  async #prepare(id: PartitionId, name: string | undefined): Promise<void> {
+    const { partitions } = this.#host.replicas;
+    if (partitions.has(id)) return;
+    this.#shapes.delete(id);
+    const shape = await this.#channel.call('shapeOf', id, name);
+    if (!partitions.has(id)) this.#shapes.set(id, { name, shape });
   }
 
   /**
@@ -113,9 +154,9 @@ export class StandIns {
    * Poses as a machine with a store of its own, because the node applies nothing to such a machine
    * before `appliedIndex` has answered.
    */
-  #provisional(id: PartitionId): StateMachine {
+  #provisional(id: PartitionId, name: string | undefined): StateMachine {
     this.#provisionalCount += 1;
-    const asking = this.#channel.call('shapeOf', id);
+    const asking = this.#channel.call('shapeOf', id, name);
     void Promise.allSettled([asking]).then(() => this.#provisionalCount--);
     const machine = this.#standIn(id);
     const { appliedIndex } = machine;
@@ -123,7 +164,7 @@ export class StandIns {
       const shape = await asking;
       if (shape === undefined) throw new Error('the option stateMachine has returned nothing');
       const index = shape.has.appliedIndex ? await appliedIndex() : 0;
-      this.#shapes.set(id, shape);
+      this.#shapes.set(id, { name, shape });
       shaped(Object.assign(machine, { appliedIndex }), shape);
       return index;
     };

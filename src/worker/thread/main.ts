@@ -54,7 +54,7 @@ async function open(): Promise<Picture> {
       ...adapters,
       memoryGauge: standIns.gauge,
       ...(options.discovery && { discovery: discoveryOf(options.discovery) }),
-      ...(options.hasMachines && { stateMachine: (id) => standIns.create(id) }),
+      ...standIns.factories(options),
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
     },
     (built) => standIns.screened(nodeOf(built)),

@@ -2,6 +2,7 @@
 // replicas of a node that goes. Placing does not need the balancer, so it also works while the
 // balancer is paused.
 
+import { must } from '../../../base/assert.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { lastingMembers, membersRefused } from '../../../cluster/member-plan.ts';
@@ -104,32 +105,61 @@ export async function firstReplicas(
   operation: Operation,
   placement: Placement,
 ): Promise<FirstReplicas> {
-  const { control } = operation;
-  const partitionId = control.cluster.map.nextPartitionId;
-  const found = await nodesFor(operation, partitionId, placement);
-  const demand = demandOf(policyOf(control), placement);
-  const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
-  if (!hasReachableMajority(voters))
-    throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
-  const idsOf = (nodes: readonly PlacedNode[]): number[] =>
-    nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
-  return {
-    voters: idsOf(voters),
-    learners: idsOf(found.nodes.filter((node) => shouldLearn(node, demand))),
-  };
+  return must((await spreadReplicas(operation, placement, 1))[0], 'one partition has members');
 }
 
 /**
- * Gives a partition that was just created to the nodes that have joined or got their vote since
- * `firstReplicas`. A node that is not in partition 0 yet will find the new partition by itself.
+ * As `firstReplicas`, for several new partitions that take the results in turn. After one result for
+ * each node, every node has had its share.
+ */
+export async function spreadReplicas(
+  operation: Operation,
+  placement: Placement,
+  partitionCount: number,
+): Promise<FirstReplicas[]> {
+  const { control } = operation;
+  const firstId = control.cluster.map.nextPartitionId;
+  const found = await nodesFor(operation, firstId, placement);
+  const demand = demandOf(policyOf(control), placement);
+  const idsOf = (nodes: readonly PlacedNode[]): number[] =>
+    nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
+  const learners = idsOf(found.nodes.filter((node) => shouldLearn(node, demand)));
+  const length = demand.factor === 0 ? 1 : Math.min(partitionCount, found.nodes.length);
+  return Array.from({ length }, (_, at) => {
+    const partitionId = firstId + at;
+    const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
+    if (!hasReachableMajority(voters))
+      throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
+    addTo(
+      found.votes,
+      voters.map(({ nodeId }) => nodeId),
+      1,
+    );
+    return { voters: idsOf(voters), learners };
+  });
+}
+
+/**
+ * Gives partitions that one command has just created to the nodes that have joined or got their vote since
+ * `firstReplicas`. A node that is not in partition 0 yet will find the new partitions by itself.
  * @throws as `changePartitions`
  */
-export async function addLatecomers(operation: Operation, partitionId: PartitionId): Promise<void> {
+export async function addLatecomers(
+  operation: Operation,
+  partitionIds: readonly PartitionId[],
+): Promise<void> {
   const { control } = operation;
+  const [partitionId = 0] = partitionIds;
   const origin = control.cluster.map.entries.get(partitionId)?.origin;
   if (origin?.kind !== 'created' || !isEverywhere(control.cluster.map, partitionId)) return;
-  if (policyOf(control).isBalancing) return;
-  const partitions = [partitionOf(control.replicas, partitionId)];
+  // The map may not have the factor of this node's options yet.
+  const { isBalancing, replicationFactor } = policyOf(control);
+  if (
+    isBalancing ||
+    (control.cluster.map.entries.get(partitionId)?.placement.replicationFactor ?? replicationFactor)
+  )
+    return;
+  const partitions = partitionIds.map((id) => partitionOf(control.replicas, id));
   const system = lastingMembers(await findMembers(operation, systemPartition(control)));
   const voters = nodesOf(control.peers, origin.voters);
   const learners = nodesOf(control.peers, origin.learners);

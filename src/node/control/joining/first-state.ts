@@ -148,7 +148,8 @@ export function checkPartitions(
       'keyRouting',
       `is '${keyRouting}', but the cluster was formed with '${map.keyRouting}'`,
     );
-  if (requiresPartitions && count !== partitions) {
+  // The first map has names only after a restore or recovery, and then counts all their partitions.
+  if (requiresPartitions && count !== partitions && map.machines.length === 0) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
 }

@@ -13,7 +13,9 @@ import {
   hasReplica,
   nobody,
   noteRetired,
+  reviewSpaces,
   scheduleTurn,
+  startNamed,
   storeMeta,
 } from '../../replica/index.ts';
 import { metaKeys } from '../../shared/index.ts';
@@ -26,8 +28,11 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   const { replicas } = control;
   const { version } = map;
   if (version <= control.cluster.map.version) return;
+  const former = control.cluster.map;
   control.cluster.map = map;
   storeMeta(replicas, metaKeys.map, encode(mapCodec, map));
+  reviewSpaces(replicas, former);
+  if (former.machines[0] !== map.machines[0]) startNamed(replicas);
   scheduleTurn(replicas);
   for (const { partitionId, origin } of map.entries.values()) {
     if (replicas.partitions.has(partitionId)) continue;
@@ -38,7 +43,10 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     // for it.
     if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.found);
     const { voters } = partition.raft.confState;
-    if (voters[partitionId % voters.length] === partition.raft.id)
+    if (
+      partition.stopped === undefined &&
+      voters[partitionId % voters.length] === partition.raft.id
+    )
       campaignEagerly(replicas, partition);
   }
   noteRetired(replicas);

@@ -57,6 +57,7 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   async answer(control, command) {
     const system = ledPartition(control.replicas, 0);
     checkUpgraded(control.peers, 'map');
+    if ('name' in command) checkUpgraded(control.peers, 'services');
     const data = encode(mapCommandCodec, command);
     const { result } = await commitAsLeader(control, system, { type: systemTypes.map, data });
     if (isKommanderError(result)) throw result;

@@ -3,7 +3,7 @@
 // itself (`driving.ts`).
 
 import { must } from '../../../base/assert.ts';
-import { hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
+import { hashOfKey, plainHashes } from '../../../cluster/hash-ranges.ts';
 import {
   handedOver,
   type MapCommand,
@@ -11,7 +11,12 @@ import {
   partitionBusy,
   partitionRefused,
 } from '../../../cluster/map-commands.ts';
-import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
+import {
+  changeAt,
+  type MapEntry,
+  machineField,
+  type PartitionMap,
+} from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { checkUpgraded, nodesOf } from '../../peers/index.ts';
 import { checkedKey, partitionOf } from '../../replica/index.ts';
@@ -20,8 +25,9 @@ import type {
   PartitionChangeOptions,
   PartitionInfo,
   PartitionMethods,
+  SplitOptions,
 } from '../../shared/index.ts';
-import { badArgument, checkedOptions, limitsOf } from '../../shared/index.ts';
+import { checkedHash, checkedOptions, limitsOf } from '../../shared/index.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
 import { awaitFinished, commitMap, refreshMap } from '../map/committing.ts';
 import { findMembers } from '../members/finding.ts';
@@ -35,6 +41,7 @@ import {
 } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
+import { removeMachine } from './naming.ts';
 import { askReplica } from './range-calls.ts';
 import { checkSameMachine } from './same-machine.ts';
 
@@ -43,14 +50,35 @@ const changeMsMax = 600_000;
 
 type Command = Extract<MapCommand, { readonly kind: PartitionChange['kind'] }>;
 
-export function partitionMethods(control: Control): PartitionMethods {
+/** The forms that take a machine are in `services/routing/machine-methods.ts`. */
+interface MethodsById extends Omit<PartitionMethods, 'splitPartition' | 'mergePartitions'> {
+  readonly splitPartition: (id: PartitionId, options?: SplitOptions) => Promise<PartitionChange>;
+  readonly mergePartitions: (
+    targetId: PartitionId,
+    sourceId: PartitionId,
+    options?: PartitionChangeOptions,
+  ) => Promise<PartitionChange>;
+}
+
+export function partitionMethods(control: Control): MethodsById {
   return {
     partitionMap() {
-      const { version, keyRouting, entries, changes } = control.cluster.map;
-      const partitions = [...entries.values()].map(infoOf);
-      return { version, keyRouting, partitions, changes: structuredClone(changes) };
+      const { map } = control.cluster;
+      return {
+        version: map.version,
+        keyRouting: map.keyRouting,
+        partitions: Array.from(map.entries.values(), (entry) => infoOf(map, entry)),
+        changes: map.changes.map((each) => ({ ...each, range: plainHashes(each.range) })),
+      };
     },
+    removeMachine: (name, options) => removeMachine(control, name, options),
     createPartition: async (options) => {
+      const { machines, stateMachine } = control.settings;
+      if (machines.size > 0 && stateMachine === undefined)
+        throw partitionRefused(
+          0,
+          'a partition without keys needs the option stateMachine; add a name to the option machines instead',
+        );
       const placement = checkedPlacement(checkedOptions(options));
       return change(control, options, async (operation) => ({
         kind: 'create',
@@ -69,11 +97,13 @@ export function partitionMethods(control: Control): PartitionMethods {
   };
 }
 
-function infoOf({ partitionId, range, rangeVersion, placement }: MapEntry): PartitionInfo {
+function infoOf(map: PartitionMap, entry: MapEntry): PartitionInfo {
+  const { partitionId, range, rangeVersion, placement } = entry;
   const { replicationFactor, labels } = placement;
   return {
     partitionId,
-    range: range && { ...range },
+    ...machineField(map, partitionId),
+    range: range && plainHashes(range),
     rangeVersion,
     replicationFactor,
     labels: [...labels],
@@ -81,11 +111,8 @@ function infoOf({ partitionId, range, rangeVersion, placement }: MapEntry): Part
 }
 
 function splitHash(control: Control, at: unknown): number | undefined {
-  if (at === undefined) return undefined;
-  if (typeof at !== 'number')
-    return hashOfKey(checkedKey(at, 'at'), control.cluster.map.keyRouting);
-  if (Number.isInteger(at) && at >= 0 && at < hashEnd) return at;
-  throw badArgument('at', `${at} is not a hash, 0 to ${hashEnd - 1}`);
+  if (at === undefined || typeof at === 'number') return checkedHash(at);
+  return hashOfKey(checkedKey(at, 'at'), control.cluster.map.keyRouting);
 }
 
 async function change(
@@ -119,7 +146,7 @@ async function change(
   if (command.kind === 'create') {
     // The partition exists, so its caller must get the id in any case.
     try {
-      await addLatecomers(backgroundOperation(control, limits.signal), partitionId);
+      await addLatecomers(backgroundOperation(control, limits.signal), [partitionId]);
     } catch (error) {
       const fields = { partitionId, error };
       control.observe({ level: 'warn', name: 'replicas-not-added', fields });
@@ -130,7 +157,9 @@ async function change(
       partitionId,
       'the merge was cancelled, because a node that it needs has failed or is leaving',
     );
-  const partitions = ids.flatMap((id) => control.cluster.map.entries.get(id) ?? []).map(infoOf);
+  const partitions = ids
+    .flatMap((id) => control.cluster.map.entries.get(id) ?? [])
+    .map((entry) => infoOf(control.cluster.map, entry));
   return { kind: command.kind, partitionId, partitions, ...members };
 }
 
@@ -160,7 +189,9 @@ function plannedChange(
   const ids = resultingIds(next, command);
   const begun = changeAt(next, next.version);
   const entries = begun === undefined ? [...next.entries.values()] : handedOver(next, begun);
-  const partitions = entries.filter(({ partitionId }) => ids.includes(partitionId)).map(infoOf);
+  const partitions = entries
+    .filter(({ partitionId }) => ids.includes(partitionId))
+    .map((entry) => infoOf(next, entry));
   return { kind, partitionId: must(ids.at(-1), 'a partition remains'), partitions };
 }
 

@@ -2,6 +2,7 @@
 // snapshots fit every typed machine, so nothing else would notice the mistake.
 
 import { partitionRefused } from '../../../cluster/map-commands.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { partitionOf } from '../../replica/index.ts';
@@ -16,6 +17,8 @@ export function checkSameMachine(
   control: Control,
   { sourceId, targetId }: Readonly<Record<'sourceId' | 'targetId', PartitionId>>,
 ): void {
+  // All partitions of a name have one machine.
+  if (machineField(control.cluster.map, sourceId).machine !== undefined) return;
   const source = instanceOf(partitionOf(control.replicas, sourceId).machine);
   const known = control.replicas.partitions.get(targetId);
   const target =

@@ -10,6 +10,7 @@ import {
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
 import { driveChanges } from './driving.ts';
+import { tickNaming } from './naming.ts';
 import { examineStrays } from './strays.ts';
 
 /** Called at every tick. */
@@ -20,6 +21,7 @@ export function tickMap(control: Control): void {
   else followMap(control);
   repeatCampaigns(control.replicas);
   driveChanges(control);
+  tickNaming(control);
   dropRetired(control.replicas);
   storeRanges(control.replicas, isRound);
   if (!isRound) return;

@@ -38,6 +38,8 @@ export interface Control extends Shared {
    * waits to be readmitted.
    */
   readonly refuseNode: (error: KommanderError) => void;
+  /** Whether one of the `machines` has the methods for splits. @throws what its function throws */
+  readonly canSplit: (name: string) => Promise<boolean>;
 }
 
 export function newControl(
@@ -45,7 +47,7 @@ export function newControl(
   {
     ownStart,
     ...given
-  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode'> & Pick<Gossip, 'ownStart'>,
+  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode' | 'canSplit'> & Pick<Gossip, 'ownStart'>,
 ): Control {
   return {
     ...shared,

@@ -1,5 +1,6 @@
 // What a node keeps to drive splits and merges, and to find the replicas that it no longer needs.
 
+import type { KommanderError } from '../../../base/errors.ts';
 import type { Partition } from '../../replica/index.ts';
 
 export interface PartitionWork {
@@ -12,8 +13,32 @@ export interface PartitionWork {
   readonly strayRounds: WeakMap<Partition, number>;
   /** Replicas whose leaders are being asked whether they are still members. */
   readonly doubted: Set<Partition>;
+  readonly naming: Naming;
+}
+
+/** The attempts to give the names of the option `machines` their partitions. */
+interface Naming {
+  isRunning: boolean;
+  /** When the first attempt began. */
+  sinceMs: number | undefined;
+  dueMs: number;
+  /** Why the last attempt has failed. */
+  obstacle: KommanderError | undefined;
+  /** The message of the last obstacle that was logged. */
+  logged: string | undefined;
 }
 
 export function newPartitionWork(): PartitionWork {
-  return { driven: new Map(), strayRounds: new WeakMap(), doubted: new Set() };
+  return {
+    driven: new Map(),
+    strayRounds: new WeakMap(),
+    doubted: new Set(),
+    naming: {
+      isRunning: false,
+      sinceMs: undefined,
+      dueMs: -Infinity,
+      obstacle: undefined,
+      logged: undefined,
+    },
+  };
 }

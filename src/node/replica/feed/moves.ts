@@ -1,13 +1,14 @@
 // Shows the steps of splits and merges to the application.
 
 import { KommanderError } from '../../../base/errors.ts';
+import { plainHashes } from '../../../cluster/hash-ranges.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { KeyMove } from '../../shared/index.ts';
 
 export function moveOf(step: RangeStep, index: number): KeyMove {
   const { kind, sourceId, targetId, range, version: rangeVersion } = step;
   const partitionId = kind === 'merge' ? targetId : sourceId;
-  return { kind, partitionId, index, sourceId, targetId, range, rangeVersion };
+  return { kind, partitionId, index, sourceId, targetId, range: plainHashes(range), rangeVersion };
 }
 
 export function keysMoved({ partitionId, index, sourceId, targetId }: KeyMove): KommanderError {

@@ -1,7 +1,7 @@
 // The name of a ticket. It is unique, and tells any node in which partition the ticket is, whatever
 // was split or merged.
 
-import { hashEnd } from '../../../cluster/hash-ranges.ts';
+import { hashEnd, spaceCountMax } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { badArgument } from '../../shared/index.ts';
 import type { EntryPlace } from '../state/ledger.ts';
@@ -25,9 +25,9 @@ export function homeOfTicket(ticket: unknown): {
   readonly partitionId: PartitionId;
   readonly hash: number | undefined;
 } {
-  const pattern = /^t(\d{1,10})-\d{1,16}-[0-9a-z]{1,11}(?:-(\d{1,10}))?$/;
+  const pattern = /^t(\d{1,10})-\d{1,16}-[0-9a-z]{1,11}(?:-(\d{1,13}))?$/;
   const [, partitionId, hash] = (typeof ticket === 'string' && pattern.exec(ticket)) || [];
-  if (partitionId === undefined || Number(hash) >= hashEnd)
+  if (partitionId === undefined || Number(hash) >= spaceCountMax * hashEnd)
     throw badArgument('ticket', 'pass the field "ticket" of a write with autoCommit: false');
   return { partitionId: Number(partitionId), hash: hash === undefined ? undefined : Number(hash) };
 }

@@ -11,6 +11,8 @@ import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../../
 import { ownReplicaId } from '../../peers/index.ts';
 import { gapsOf, originalIndex } from '../../shared/index.ts';
 import { machineFailed } from '../apply/machine-failed.ts';
+import { keepStopped } from '../failure.ts';
+import { openOwnStore } from '../ranges/adding.ts';
 import { isCrowded, registerPartition } from '../replicas.ts';
 import { seeksLongerLog } from '../snapshots/longer-logs.ts';
 import { wantSnapshot } from '../snapshots/snapshots.ts';
@@ -19,15 +21,47 @@ import type { Replicas } from '../state/context.ts';
 import { LogPages, type PageSource } from '../state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
+import { checkUnused, unservedError } from './unserved.ts';
 
 /**
  * Opens a partition of the store.
  * @throws INVALID_OPTION, and what the option `stateMachine` throws
  */
 export function openStoredPartition(replicas: Replicas, stored: StoredPartition): Partition {
-  const partition = openOne(replicas, stored, replicas.owner.machineFor(stored.partitionId));
+  const { partitionId } = stored;
+  const unserved = unservedError(replicas, partitionId);
+  const isUnnamed = unserved?.code === 'UNKNOWN_PARTITION';
+  if (isUnnamed) checkUnused(replicas, stored);
+  const machine = unserved === undefined ? replicas.owner.machineFor(partitionId) : undefined;
+  const partition = openOne(replicas, stored, machine);
   registerPartition(replicas, partition);
+  // Every new cluster with named machines alone has such partitions until it removes them.
+  if (isUnnamed) keepStopped(partition, unserved);
+  else if (unserved !== undefined) replicas.loop.stopPartition(partition, unserved);
   return partition;
+}
+
+/**
+ * Starts the empty replicas that have waited for a name. A node that joins begins with the first map
+ * of its cluster, in which the partitions of `stateMachine` have none.
+ */
+export function startNamed(replicas: Replicas): void {
+  for (const partition of replicas.partitions.values()) {
+    const { id, stopped } = partition;
+    if (stopped?.code !== 'UNKNOWN_PARTITION' || !replicas.cluster.map.entries.has(id)) continue;
+    const unserved = unservedError(replicas, id);
+    if (unserved?.code === 'UNKNOWN_PARTITION') continue;
+    keepStopped(partition, undefined);
+    try {
+      if (unserved !== undefined) throw unserved;
+      partition.machine = replicas.owner.machineFor(id);
+      openOwnStore(replicas, partition);
+      markDirty(replicas, partition);
+    } catch (cause) {
+      const error = unserved ?? machineFailed(partition, 'could not be created', cause);
+      replicas.loop.stopPartition(partition, error);
+    }
+  }
 }
 
 /** Opens a new partition. If the application gives no state machine, only this replica stops. */

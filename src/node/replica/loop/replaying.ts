@@ -13,6 +13,7 @@ import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
+import { unservedError } from './unserved.ts';
 
 /** How many partitions read their first entries together. One by one, they would mostly wait. */
 const readAheadCount = 64;
@@ -20,9 +21,8 @@ const readAheadCount = 64;
 /** Restores every state machine from its snapshot and the committed entries after it. */
 export async function restoreAll(replicas: Replicas): Promise<void> {
   await openSnapshots(replicas);
-  const bases = [...replicas.partitions.values()].map(
-    (each) => [each, each.storage.durableBase] as const,
-  );
+  const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
+  const bases = served.map((each) => [each, each.storage.durableBase] as const);
   // A partition that gets its state from a split must wait, because the split may be applied long
   // before that partition's turn.
   const endHolds = new Map<Partition, () => void>();

@@ -22,13 +22,17 @@ export function addPartition(
   const stored = newStoredPartition(partitionId, members, index);
   const partition = replicas.loop.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
+  openOwnStore(replicas, partition);
+  return partition;
+}
+
+export function openOwnStore(replicas: Replicas, partition: Partition): void {
   // The machine's own store may have outlived an earlier data directory, so nothing is applied
   // before the index of that store is known.
   if (partition.machine?.appliedIndex !== undefined)
     void holdApplying(replicas, partition, 'openingStore', () =>
       restoreBase(replicas, partition, undefined),
     );
-  return partition;
 }
 
 export const nobody: FirstReplicas = { voters: [], learners: [] };

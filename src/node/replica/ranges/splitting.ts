@@ -38,6 +38,7 @@ import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './in-memory.ts';
 import type { Sides } from './range-machine.ts';
 import { copyRange } from './range-machine.ts';
+import { inheritSpace } from './spaces.ts';
 
 interface SplitEntry {
   readonly entry: Entry;
@@ -63,6 +64,7 @@ export async function seedTarget(
   // A replica that was added to the source after the split has no part in the target.
   if (!isMember(membersOf(applied), source.raft.id) || isRetired(replicas.cluster.map, targetId))
     return;
+  if (known === undefined) inheritSpace(replicas, { sourceId: source.id, targetId });
   const target = known ?? addPartition(replicas, targetId);
   if (target.storage.durableBase !== undefined) return;
   const split = { ...applied, source, target };

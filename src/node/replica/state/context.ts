@@ -98,6 +98,7 @@ export interface Replicas extends Shared {
 export function newReplicas(
   shared: Shared,
   given: Pick<Replicas, 'peers' | 'owner' | 'loop' | 'wal' | 'promises'>,
+  spaces: Map<PartitionId, number> = new Map(),
 ): Replicas {
   return {
     ...shared,
@@ -109,7 +110,7 @@ export function newReplicas(
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),
     checkpoints: newCheckpointSchedule(),
-    ranges: newNodeRanges(),
+    ranges: newNodeRanges(spaces),
     ledgerWork: newLedgerWork(),
     agendas: newAgendas(),
     comparisons: newComparisons(),

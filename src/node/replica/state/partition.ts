@@ -49,7 +49,8 @@ export interface Partition {
   raft: Raft;
   readonly pages: LogPages;
   readonly gaps: Gaps;
-  readonly machine: StateMachine | undefined;
+  /** Set later only if the replica has waited for its name. @owner replica/loop */
+  machine: StateMachine | undefined;
   readonly proposals: Proposals;
   readonly reads: Reads;
   readonly applying: Applying;

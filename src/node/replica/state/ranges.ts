@@ -1,6 +1,7 @@
 // The state that a partition keeps about its range of keys.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { AppendEntries, LogIndex, Term } from '../../../raft/types.ts';
 import type { RangeState } from '../../shared/index.ts';
 
@@ -62,6 +63,8 @@ export interface NodeRanges<Partition> {
   readonly retired: Set<Partition>;
   /** For each replica with a borrowed base, the source of its split (`ranges/in-memory.ts`). */
   readonly splitSources: Map<Partition, Partition>;
+  /** The hash spaces of the partitions that the map does not list (`ranges/spaces.ts`). */
+  spaces: Map<PartitionId, number>;
   /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
   /**
@@ -71,8 +74,9 @@ export interface NodeRanges<Partition> {
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 
-export function newNodeRanges<Partition>(): NodeRanges<Partition> {
+export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): NodeRanges<Partition> {
   return {
+    spaces,
     eager: new Map(),
     retired: new Set(),
     splitSources: new Map(),

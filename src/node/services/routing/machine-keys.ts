@@ -1,13 +1,23 @@
-// The keys of one machine: which partitions own them, and the routes to them.
+// The keys of one machine: which partitions own them, and the routes to them. The partitions of a
+// named machine come to exist after the node has opened, so its first calls wait for them.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { type HashRange, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import {
+  type HashRange,
+  hashEnd,
+  hashOfKey,
+  partitionOfHash,
+  plainHashes,
+  spaceOfHash,
+} from '../../../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { instanceOf } from '../../../typed/machine.ts';
+import type { WriteArguments } from '../../replica/index.ts';
 import { checkedKey } from '../../replica/index.ts';
 import type { NodeSettings, Route, WaitOptions } from '../../shared/index.ts';
+import { nameOfMachine, spaceOfName } from '../../shared/index.ts';
 
 export interface MachineRange extends HashRange {
   readonly rangeVersion: number;
@@ -15,15 +25,24 @@ export interface MachineRange extends HashRange {
 
 /** All hashes are as `hashOfKey` gives them. */
 export interface MachineKeys {
-  /** Undefined if the machine's partitions exist. Until they do, the routes cannot be used. */
+  /** Undefined if the machine's partitions exist. */
   whenPlaced(options?: WaitOptions): Promise<void> | undefined;
-  /** @throws INVALID_ARGUMENT */
+  /** Makes a call as soon as the partitions exist, with what is then left of its timeout. */
+  oncePlaced<Options extends WaitOptions | undefined, Result>(
+    options: Options,
+    call: (options: Options) => Promise<Result>,
+  ): Promise<Result>;
+  /**
+   * The calls of a route wait for the partitions; until then its `partitionId` throws NO_LEADER.
+   * @throws INVALID_ARGUMENT
+   */
   route(key: string | Uint8Array): Route;
   routeAt(hash: number): Route;
   /** @throws INVALID_ARGUMENT */
   hashOf(key: string | Uint8Array): number;
-  /** Ascending, by the newest map that this node knows. */
+  /** Ascending, by the newest map that this node knows; empty until the partitions exist. */
   ranges(): readonly MachineRange[];
+  isPlaced(): boolean;
 }
 
 /** What is needed of a node, whose host may be in another thread. */
@@ -31,29 +50,73 @@ export interface KeySource {
   readonly settings: NodeSettings;
   readonly map: () => PartitionMap;
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
+  /** @param hash in the hash space of its machine */
   readonly routeAt: (hash: number) => Route;
+  readonly awaitPlaced: (name: string, options: WaitOptions | undefined) => Promise<void>;
 }
 
-/** @throws INVALID_ARGUMENT this node was not given the machine */
-export function machineKeys(source: KeySource, machine: object): MachineKeys {
-  const isGiven =
-    machine === source.settings.stateMachine ||
-    instanceOf(source.machineOf(partitionOfHash(source.map().ranges, 0)))?.machine === machine;
-  if (!isGiven) throw notGiven();
-  const hashOf = (key: unknown): number => hashOfKey(checkedKey(key), source.map().keyRouting);
-  return {
-    whenPlaced: () => undefined,
-    route: (key) => source.routeAt(hashOf(key)),
-    routeAt: source.routeAt,
-    hashOf,
+/** The function `keysOf` of a node. */
+export function keysByMachine(source: KeySource): (machine: object) => MachineKeys {
+  const known = new Map<object, MachineKeys>();
+  return (machine) => {
+    const keys = known.get(machine) ?? machineKeys(source, machine);
+    known.set(machine, keys);
+    return keys;
+  };
+}
+
+function machineKeys(source: KeySource, machine: object): MachineKeys {
+  const { settings } = source;
+  const name = nameOfMachine(settings, machine);
+  if (name === undefined && !isStateMachine(source, machine)) throw notGiven();
+  const spaceNow = (): number | undefined =>
+    name === undefined ? 0 : spaceOfName(settings, source.map(), name);
+  const placedRoute = (hash: number): Route => {
+    const space = spaceNow();
+    if (space !== undefined) return source.routeAt(space * hashEnd + hash);
+    throw new KommanderError(
+      `the partitions of the machine "${name}" do not exist yet; any call to the machine waits for them`,
+      { code: 'NO_LEADER' },
+    );
+  };
+  const keys: MachineKeys = {
+    isPlaced: () => spaceNow() !== undefined,
+    whenPlaced: (options) =>
+      name === undefined || keys.isPlaced() ? undefined : source.awaitPlaced(name, options),
+    oncePlaced(options, call) {
+      const waiting = keys.whenPlaced(options);
+      if (waiting === undefined) return call(options);
+      const sinceMs = settings.clock.monotonicMs();
+      return waiting.then(() => {
+        if (options?.timeoutMs === undefined) return call(options);
+        const restMs = options.timeoutMs - (settings.clock.monotonicMs() - sinceMs);
+        return call({ ...options, timeoutMs: Math.max(1, restMs) });
+      });
+    },
+    route: (key) => keys.routeAt(keys.hashOf(key)),
+    routeAt: (hash) =>
+      keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
+    hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
+      const space = spaceNow();
       const { ranges, entries } = source.map();
-      return ranges.map((range) => ({
-        ...range,
-        rangeVersion: entries.get(range.partitionId)?.rangeVersion ?? 0,
-      }));
+      return ranges
+        .filter(({ fromHash }) => spaceOfHash(fromHash) === space)
+        .map(({ partitionId, ...range }) => ({
+          partitionId,
+          ...plainHashes(range),
+          rangeVersion: entries.get(partitionId)?.rangeVersion ?? 0,
+        }));
     },
   };
+  return keys;
+}
+
+/** The option may also be a function that calls the typed machine. */
+function isStateMachine({ settings, map, machineOf }: KeySource, machine: object): boolean {
+  if (settings.stateMachine === undefined) return false;
+  if (machine === settings.stateMachine) return true;
+  return instanceOf(machineOf(partitionOfHash(map().ranges, 0)))?.machine === machine;
 }
 
 function notGiven(): KommanderError {
@@ -61,4 +124,32 @@ function notGiven(): KommanderError {
     'this node was not given the machine; pass the same result of defineMachine here and in the option machines',
     { code: 'INVALID_ARGUMENT', details: { argument: 'machine' } },
   );
+}
+
+/** A route that was made before its partition. */
+function earlyRoute(keys: MachineKeys, route: () => Route): Route {
+  // A caller may reuse its bytes as soon as the call has returned.
+  const kept = <Data>(data: Data): Data =>
+    data instanceof Uint8Array && !keys.isPlaced() ? (new Uint8Array(data) as Data) : data;
+  const replicate = async (...[first, second, third]: WriteArguments) => {
+    if (!Array.isArray(first)) {
+      const data = kept(second as Uint8Array);
+      return await keys.oncePlaced(third, (rest) => route().replicate(first as string, data, rest));
+    }
+    const entries = first.map((each?: ProposalInput) => ({ ...each, data: kept(each?.data) }));
+    return await keys.oncePlaced(second as WaitOptions, (rest) =>
+      route().replicate(entries as ProposalInput[], rest),
+    );
+  };
+  return {
+    get partitionId() {
+      return route().partitionId;
+    },
+    replicate: replicate as Route['replicate'],
+    read: (reader, options) => keys.oncePlaced(options, (rest) => route().read(reader, rest)),
+    query(given, options) {
+      const request = kept(given);
+      return keys.oncePlaced(options, (rest) => route().query(request, rest));
+    },
+  };
 }

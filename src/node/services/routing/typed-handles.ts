@@ -22,6 +22,7 @@ import type {
   Route,
   TypedPartition,
   TypedRoute,
+  WaitOptions,
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
@@ -47,6 +48,8 @@ export interface Owner {
 
 /** The untyped calls for a partition or a key. */
 interface Target extends Pick<Route, 'read' | 'query'> {
+  /** The target was found by the machine's name, so it runs that machine. */
+  readonly isNamed?: boolean;
   partitionId(): PartitionId;
   write(entry: ProposalInput, options?: WriteOptions): Promise<CommitResult>;
   writeAll(entries: readonly ProposalInput[], options?: WriteOptions): Promise<CommitResult>;
@@ -84,13 +87,63 @@ export function typedPartition<State, Command, Result, Queries>(
   };
 }
 
-/** @throws INVALID_ARGUMENT the owner of the key runs another machine */
+/** @throws INVALID_ARGUMENT this node was not given the machine, or it has several partitions */
+export function onlyPartition<State, Command, Result, Queries>(
+  owner: Owner,
+  machine: TypedMachine<State, Command, Result, Queries>,
+): TypedPartition<State, Command, Result, Queries> {
+  const keys = owner.keysOf(machine);
+  const route = keys.routeAt(0);
+  const handle = (): TypedPartition<State, Command, Result, Queries> => {
+    const { length } = keys.ranges();
+    if (length === 1) return typedPartition(owner, route.partitionId, machine);
+    throw badArgument('machine', `it has ${length} partitions; use node.route(key, machine)`);
+  };
+  if (keys.isPlaced()) return handle();
+  let placed: TypedPartition<State, Command, Result, Queries> | undefined;
+  const later = (name: keyof typeof optionsAt) => {
+    return (...given: unknown[]): Promise<unknown> =>
+      keys.oncePlaced(given[optionsAt[name]] as WaitOptions | undefined, async (rest) => {
+        placed ??= handle();
+        given[optionsAt[name]] = rest;
+        return (await Reflect.apply(placed[name], placed, given)) as unknown;
+      });
+  };
+  return {
+    ...Object.fromEntries(Object.keys(optionsAt).map((name) => [name, later(name as never)])),
+    get partitionId() {
+      return route.partitionId;
+    },
+    async *entries(options) {
+      await keys.whenPlaced(options?.signal && { signal: options.signal });
+      yield* handle().entries(options);
+    },
+  } as TypedPartition<State, Command, Result, Queries>;
+}
+
+/** Which argument of each call of a handle has the options. */
+const optionsAt = {
+  replicate: 1,
+  replicateAll: 1,
+  commit: 1,
+  rollback: 1,
+  read: 1,
+  query: 2,
+  tickets: 0,
+} as const;
+
+/**
+ * @param keys of a named machine, whose partitions may not exist yet
+ * @throws INVALID_ARGUMENT the owner of the key runs another machine
+ */
 export function typedRoute<State, Command, Result, Queries>(
   owner: Owner,
   route: Route,
   machine: TypedMachine<State, Command, Result, Queries>,
+  keys?: MachineKeys,
 ): TypedRoute<State, Command, Result, Queries> {
   return typedCalls(owner, machine, {
+    isNamed: keys !== undefined,
     partitionId: () => route.partitionId,
     write: ({ type, data }, options) => route.replicate(type, data, options),
     writeAll: (entries, options) => route.replicate(entries, options),
@@ -108,10 +161,11 @@ function typedCalls<State, Command, Result, Queries>(
   // One check is enough for a key too: a range passes only to partitions of the same machine. A
   // merged partition has no machine any more. Its feed may still be served, and the other calls say
   // where to go.
-  const firstId = target.partitionId();
-  const checkHeap = owner.isMerged(firstId)
-    ? undefined
-    : instanceFor(owner, firstId, machine).checkHeap;
+  const instanceNow = (): RestorableInstance<unknown> | undefined => {
+    const id = target.partitionId();
+    return owner.isMerged(id) ? undefined : instanceFor(owner, id, machine);
+  };
+  const first = target.isNamed === true ? undefined : instanceNow();
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),
     ...commit,
@@ -153,7 +207,7 @@ function typedCalls<State, Command, Result, Queries>(
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
       const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
-      return (await answerIn(answer, checkHeap)) as never;
+      return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },
   };
 }
@@ -163,7 +217,7 @@ function instanceFor(owner: Owner, partitionId: PartitionId, machine: unknown): 
   if (instance !== undefined && instance.machine === machine) return instance;
   const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
   throw new KommanderError(
-    `partition ${partitionId} runs ${runs}; pass the same result of defineMachine here and to the option stateMachine`,
+    `partition ${partitionId} runs ${runs}; pass the same result of defineMachine here and to the option stateMachine, or give each of several machines keys of its own with the option machines`,
     { code: 'INVALID_ARGUMENT', details: { argument: 'machine', partitionId } },
   );
 }

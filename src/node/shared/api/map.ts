@@ -7,11 +7,14 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { PlacementOptions } from './balance.ts';
 import type { WaitOptions } from './calls.ts';
+import type { MachineFactory } from './options.ts';
 
 export type { Hashes, KeyRouting, RangeChange };
 
 export interface PartitionInfo {
   readonly partitionId: PartitionId;
+  /** Its name in the option `machines`; absent if it has none. */
+  readonly machine?: string;
   /** The range of key hashes that the partition owns; undefined if it owns no keys. */
   readonly range: Hashes | undefined;
   /** Grows with every split and merge of this partition. */
@@ -70,8 +73,21 @@ export interface PartitionMethods {
     partitionId: PartitionId,
     options?: PartitionChangeOptions,
   ): Promise<PartitionChange>;
-  /** Moves the upper part of a range, with its state, to a new partition on the same nodes. */
-  splitPartition(partitionId: PartitionId, options?: SplitOptions): Promise<PartitionChange>;
+  /**
+   * Deletes the partitions and all data of a name that no node has in the option `machines` any
+   * more. Every member must be reachable.
+   */
+  removeMachine(name: string, options?: WaitOptions): Promise<void>;
+  /**
+   * Moves the upper part of a range, with its state, to a new partition on the same nodes. Given a
+   * machine, splits the range that has `at`, or else the widest.
+   */
+  splitPartition(
+    partition: PartitionId | MachineFactory,
+    options?: SplitOptions,
+  ): Promise<PartitionChange>;
+  /** Merges the two narrowest neighbours of a machine, or the range with `at` and a neighbour. */
+  mergePartitions(machine: MachineFactory, options?: SplitOptions): Promise<PartitionChange>;
   /** Moves the range and state of `sourceId` to its neighbour `targetId`; removes the source. */
   mergePartitions(
     targetId: PartitionId,

@@ -25,6 +25,7 @@ import type { FeedMethods, KeyMove } from './feed.ts';
 import type { PartitionMethods } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
 import type { MetricMethods } from './metrics.ts';
+import type { MachineFactory } from './options.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing.ts';
 import type { ServiceMethods } from './service.ts';
 import type { TicketMethods } from './tickets.ts';
@@ -122,6 +123,8 @@ export interface LogHold extends Disposable {
 
 export interface PartitionStatus {
   readonly partitionId: PartitionId;
+  /** Its name in the option `machines`; absent if it has none. */
+  readonly machine?: string;
   /** Without a replica, this node does not know the present leader, members or position. */
   readonly hasReplica: boolean;
   readonly role: Role;
@@ -428,6 +431,14 @@ export interface KommanderNode
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
 
   /**
+   * A typed handle for the one partition of a machine. Its calls wait until the partition exists.
+   *
+   * @throws INVALID_ARGUMENT this node was not given the machine, or it has several partitions
+   */
+  partition<State, Command, Result, Queries>(
+    machine: Machine<State, Command, Result, Queries>,
+  ): TypedPartition<State, Command, Result, Queries>;
+  /**
    * A typed handle for a partition, with the commands, results and state of its machine.
    *
    * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition
@@ -437,12 +448,18 @@ export interface KommanderNode
     partitionId: PartitionId,
     machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedPartition<State, Command, Result, Queries>;
-  /** Like `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
+  /** Like `partition`, for the machine's partition that owns `key`. @throws INVALID_ARGUMENT */
   route<State, Command, Result, Queries>(
     key: string | Uint8Array,
     machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedRoute<State, Command, Result, Queries>;
-  /** Writes and reads by key on any node, across splits and moves. @throws INVALID_ARGUMENT */
+  /**
+   * Writes and reads by key on any node, across splits and moves. Without one of the `machines`, the
+   * key is one of `stateMachine`.
+   *
+   * @throws INVALID_ARGUMENT
+   */
+  route(key: string | Uint8Array, machine: MachineFactory): Route;
   route(key: string | Uint8Array): Route;
   /** Like `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
   query(
@@ -451,6 +468,7 @@ export interface KommanderNode
     options?: QueryOptions,
   ): Promise<RoutedAnswer>;
   /** The partition whose range contains `key`, by the newest map that this node knows. */
+  partitionOf(key: string | Uint8Array, machine: MachineFactory): PartitionId;
   partitionOf(key: string | Uint8Array): PartitionId;
   /** Ids of all partitions of the cluster in ascending order, beginning with 0. */
   partitionIds(): readonly PartitionId[];

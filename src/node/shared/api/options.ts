@@ -52,7 +52,8 @@ export interface NodeOptions {
   /**
    * The number of application partitions that the cluster begins with; the same on every node, also
    * after splits. A node that joins or restarts need not be told. With `bootstrapExpect` it counts
-   * only for a new cluster. Range: 1 to 65,535. Default: 1.
+   * only for a new cluster. Each of the `machines` that can be split begins with this number too.
+   * Range: 1 to 65,535. Default: 1.
    */
   readonly partitions?: number;
   /**
@@ -85,7 +86,13 @@ export interface NodeOptions {
    */
   readonly discovery?: Discovery;
   /** Creates the state machine of a partition (1 … n). Without it, only the log is replicated. */
-  readonly stateMachine?: (partitionId: PartitionId) => StateMachine;
+  readonly stateMachine?: MachineFactory;
+  /**
+   * [State machines by name](docs/operate/partitions.md#several-machines), such as
+   * `{ shows, recipes }`: up to 64 typed machines, or functions like `stateMachine`. Each gets
+   * partitions and keys of its own. The cluster stores its state under the name.
+   */
+  readonly machines?: Readonly<Record<string, MachineFactory>>;
   /**
    * Runs log, network and elections in a [thread of their own](docs/build/worker-thread.md), so
    * that the node keeps leading while the application computes. Default: `false`.
@@ -242,3 +249,6 @@ export interface NodeOptions {
    */
   readonly compareReplicas?: boolean;
 }
+
+/** Creates the state machine of one replica. The result of `defineMachine` is such a function. */
+export type MachineFactory = (partitionId: PartitionId) => StateMachine;

@@ -15,6 +15,8 @@ export const metaKeys = {
    * (`cluster/map-format.ts`).
    */
   map: 'partition-map',
+  /** The hash spaces of stored partitions that the map does not list (`spaces.ts`). */
+  spaces: 'hash-spaces',
   /**
    * Present until a node that joins or forms a cluster has its genesis record
    * (`cluster/acceptor.ts`).

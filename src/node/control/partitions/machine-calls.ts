@@ -1,0 +1,46 @@
+// Asks the members which machines they were given.
+
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { callPeer, type Topic, throwWithoutEffect } from '../../peers/index.ts';
+import { machinesMax, nameOfMachine } from '../../shared/index.ts';
+import { type Operation, roundTripLimits } from '../operation.ts';
+import type { Control } from '../state/context.ts';
+
+/** The options of one node. */
+export interface GivenMachines {
+  readonly names: readonly string[];
+  readonly hasStateMachine: boolean;
+  /** The name under which `machines` has the machine of `stateMachine`. */
+  readonly firstName: string | undefined;
+  readonly partitions: number;
+}
+
+export const machinesTopic: Topic<void, GivenMachines, Control> = {
+  name: 'machines',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: nothing,
+  response: record<GivenMachines>({
+    names: list(text, machinesMax),
+    hasStateMachine: flag,
+    firstName: optional(text),
+    partitions: whole,
+  }),
+  answer: givenHere,
+};
+
+export function givenHere({ settings }: Control): GivenMachines {
+  return {
+    names: [...settings.machines.keys()],
+    hasStateMachine: settings.stateMachine !== undefined,
+    firstName: nameOfMachine(settings, settings.stateMachine),
+    partitions: settings.partitions,
+  };
+}
+
+/** @throws PEER_UNAVAILABLE, QUEUE_FULL, ABORTED */
+export function askMachines(operation: Operation, nodeId: NodeId): Promise<GivenMachines> {
+  const call = { topic: machinesTopic, request: undefined, limits: roundTripLimits(operation) };
+  return callPeer(operation.control.peers, nodeId, call).catch(throwWithoutEffect);
+}

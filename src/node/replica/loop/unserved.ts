@@ -1,0 +1,47 @@
+// Replicas whose machine this node was not given. They are stopped from their first moment: without
+// a machine, a replica would pass over commands and compact them.
+
+import { invalidOption, KommanderError } from '../../../base/errors.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { PartitionId, StoredPartition } from '../../../ports/wal.ts';
+import { factoryOf } from '../../shared/index.ts';
+import { spaceHere } from '../ranges/spaces.ts';
+import type { Replicas } from '../state/context.ts';
+
+/**
+ * Why this node cannot run its replica of a partition; undefined if it can. A node with neither
+ * option replicates only the logs of the partitions without a name.
+ */
+export function unservedError(
+  replicas: Replicas,
+  partitionId: PartitionId,
+): KommanderError | undefined {
+  const { settings, cluster } = replicas;
+  const space = spaceHere(replicas, partitionId);
+  if (partitionId === 0 || factoryOf(settings, cluster.map, space) !== undefined) return undefined;
+  const name = cluster.map.machines[space ?? -1];
+  if (name !== undefined)
+    return new KommanderError(
+      `partition ${partitionId} belongs to the machine "${name}", which this node was not given, so the replica stopped and keeps its data; add "${name}" to the option machines, then restart the node`,
+      { code: 'APPLY_FAILED', details: { partitionId } },
+    );
+  if (settings.machines.size === 0 && !space) return undefined;
+  return new KommanderError(
+    `partition ${partitionId} is for the option stateMachine, which this node does not have; address a machine instead, as in node.route(key, machine)`,
+    { code: 'UNKNOWN_PARTITION', details: { partitionId } },
+  );
+}
+
+/**
+ * Refuses to start with `machines` alone on data that no name leads to. The partitions of the
+ * option `stateMachine` are therefore empty on every node that runs without it.
+ *
+ * @throws INVALID_OPTION
+ */
+export function checkUnused(replicas: Replicas, { partitionId, lastIndex }: StoredPartition): void {
+  if (lastIndex === 0 || isRetired(replicas.cluster.map, partitionId)) return;
+  throw invalidOption(
+    'stateMachine',
+    `is missing, but partition ${partitionId} has a log that belongs to no name of the option machines; pass its machine in both options, as in { stateMachine: shop, machines: { shop } }. Once all nodes have run like this, the partitions of its keys have that name and need no stateMachine`,
+  );
+}

@@ -1,0 +1,40 @@
+// The hash space of each partition of this node, which decides its machine. The map tells it, except
+// for the target of a split that is ahead of the map, and for a partition that has left the map and
+// is not deleted yet. The store keeps the spaces of those, because a restart needs their machines.
+
+import { type PartitionMap, spaceOf } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { encodeSpaces, metaKeys } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { storeMeta } from '../storage/queue.ts';
+
+/** Undefined for a partition without keys, and for an unlisted one in a cluster without names. */
+export function spaceHere(replicas: Replicas, partitionId: PartitionId): number | undefined {
+  return spaceOf(replicas.cluster.map, partitionId) ?? replicas.ranges.spaces.get(partitionId);
+}
+
+/** Called before a split adds its target. */
+export function inheritSpace(
+  replicas: Replicas,
+  { sourceId, targetId }: Readonly<Record<'sourceId' | 'targetId', PartitionId>>,
+): void {
+  const space = spaceHere(replicas, sourceId);
+  if (space === undefined || replicas.cluster.map.machines.length === 0) return;
+  replicas.ranges.spaces.set(targetId, space);
+  storeMeta(replicas, metaKeys.spaces, encodeSpaces(replicas.ranges.spaces));
+}
+
+/** Called when the node has taken a new map, so that both are stored in one batch. */
+export function reviewSpaces(replicas: Replicas, former: PartitionMap): void {
+  const { partitions, ranges, cluster } = replicas;
+  if (cluster.map.machines.length === 0) return;
+  const spaces = new Map<PartitionId, number>();
+  for (const { id } of [...partitions.values(), ...ranges.retired]) {
+    if (cluster.map.entries.has(id)) continue;
+    const space = spaceOf(former, id) ?? ranges.spaces.get(id);
+    if (space !== undefined) spaces.set(id, space);
+  }
+  if (spaces.size > 0 || ranges.spaces.size > 0)
+    storeMeta(replicas, metaKeys.spaces, encodeSpaces(spaces));
+  ranges.spaces = spaces;
+}

@@ -1,0 +1,118 @@
+// The methods of a node that take a machine in place of a partition's id, or beside a key. They are
+// the same for a node in this thread and for one in a worker thread.
+
+import { must } from '../../../base/assert.ts';
+import { partitionRefused } from '../../../cluster/map-commands.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Machine } from '../../../typed/machine.ts';
+import type {
+  KommanderNode,
+  MachineFactory,
+  NodeSettings,
+  PartitionChange,
+  PartitionChangeOptions,
+  Route,
+  SplitOptions,
+} from '../../shared/index.ts';
+import { badArgument, checkedHash, checkedOptions, nameOfMachine } from '../../shared/index.ts';
+import type { MachineKeys, MachineRange } from './machine-keys.ts';
+import { type Owner, onlyPartition, typedPartition, typedRoute } from './typed-handles.ts';
+
+type Key = string | Uint8Array;
+type AnyMachine = Machine<unknown, unknown, unknown>;
+
+/** The forms of the methods that take no machine. */
+export interface PlainMethods {
+  readonly route: (key: Key) => Route;
+  readonly splitPartition: (id: PartitionId, options?: SplitOptions) => Promise<PartitionChange>;
+  readonly mergePartitions: (
+    targetId: PartitionId,
+    sourceId: PartitionId,
+    options?: PartitionChangeOptions,
+  ) => Promise<PartitionChange>;
+}
+
+export function machineMethods(
+  ownerOf: () => Owner,
+  settings: NodeSettings,
+  plain: PlainMethods,
+): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
+  const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(machine);
+  const route = (key: Key, machine?: MachineFactory): unknown => {
+    if (typeof machine !== 'function') return plain.route(key);
+    if (!('definition' in machine)) return keysOf(machine).route(key);
+    // Without a name, the partition that owns the key tells whether it runs the machine.
+    const isUnnamed =
+      settings.machines.size === 0 ||
+      (settings.stateMachine !== undefined && nameOfMachine(settings, machine) === undefined);
+    const keys = isUnnamed ? undefined : keysOf(machine);
+    return typedRoute(ownerOf(), (keys ?? plain).route(key), machine as AnyMachine, keys);
+  };
+  return {
+    route: route as KommanderNode['route'],
+    partition: ((first: PartitionId | AnyMachine, machine: AnyMachine) =>
+      typeof first === 'function'
+        ? onlyPartition(ownerOf(), first)
+        : typedPartition(ownerOf(), first, machine)) as KommanderNode['partition'],
+    partitionOf: (key: Key, machine?: unknown) =>
+      (typeof machine === 'function' ? keysOf(machine) : plain).route(key).partitionId,
+    async splitPartition(first: PartitionId | MachineFactory, options?: SplitOptions) {
+      if (typeof first !== 'function') return await plain.splitPartition(first, options);
+      const keys = keysOf(first);
+      return await keys.oncePlaced(options, (rest) =>
+        plain.splitPartition(rangeToSplit(keys, rest).partitionId, rest),
+      );
+    },
+    async mergePartitions(
+      first: PartitionId | MachineFactory,
+      second?: PartitionId | SplitOptions,
+      third?: PartitionChangeOptions,
+    ) {
+      if (typeof first !== 'function')
+        return await plain.mergePartitions(first, second as PartitionId, third);
+      const keys = keysOf(first);
+      return await keys.oncePlaced(second as SplitOptions | undefined, (rest) => {
+        const [target, source] = rangesToMerge(keys, rest);
+        return plain.mergePartitions(target.partitionId, source.partitionId, rest);
+      });
+    },
+  };
+}
+
+/** The range with `at`, or the widest. */
+function rangeToSplit(keys: MachineKeys, options: SplitOptions | undefined): MachineRange {
+  const hash = hashIn(keys, options);
+  const ranges = keys.ranges().filter((range) => hash === undefined || holds(range, hash));
+  return must(ranges.sort((a, b) => widthOf(b) - widthOf(a))[0], 'every hash has an owner');
+}
+
+/** The neighbours that are narrowest together, among those with `at`. */
+function rangesToMerge(
+  keys: MachineKeys,
+  options: SplitOptions | undefined,
+): readonly [MachineRange, MachineRange] {
+  const hash = hashIn(keys, options);
+  const ranges = keys.ranges();
+  const [pair] = ranges
+    .slice(1)
+    .map((upper, at) => [ranges[at] as MachineRange, upper] as const)
+    .filter((both) => hash === undefined || both.some((range) => holds(range, hash)))
+    .sort(([a, b], [c, d]) => widthOf(a) + widthOf(b) - widthOf(c) - widthOf(d));
+  if (pair !== undefined) return pair;
+  throw partitionRefused(ranges[0]?.partitionId ?? 0, 'it is the only partition of its machine');
+}
+
+function hashIn(keys: MachineKeys, options: SplitOptions | undefined): number | undefined {
+  const { at } = checkedOptions(options);
+  if (at === undefined || typeof at === 'number') return checkedHash(at);
+  if (typeof at !== 'string' && !(at instanceof Uint8Array)) throw badArgument('at', at);
+  return keys.hashOf(at);
+}
+
+function holds({ fromHash, endHash }: MachineRange, hash: number): boolean {
+  return fromHash <= hash && hash < endHash;
+}
+
+function widthOf({ fromHash, endHash }: MachineRange): number {
+  return endHash - fromHash;
+}

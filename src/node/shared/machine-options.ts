@@ -1,0 +1,102 @@
+// Which of the options `stateMachine` and `machines` serves a partition; pure functions of the
+// options and the partition map.
+
+import { nodeIdRule } from '../../base/endpoint.ts';
+import { invalidOption, type KommanderError } from '../../base/errors.ts';
+import { isName } from '../../base/option-table.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { hasUnnamedKeys, type PartitionMap } from '../../cluster/partition-map.ts';
+import type { MachineFactory, NodeOptions } from './api/options.ts';
+
+export interface MachineOptions {
+  readonly stateMachine?: NodeOptions['stateMachine'] | undefined;
+  /** Ascending by name. */
+  readonly machines: ReadonlyMap<string, MachineFactory>;
+}
+
+export const machinesMax = 64;
+
+/** @throws INVALID_OPTION */
+export function areMachines(machines: unknown): boolean {
+  if (!isObject(machines) || !(Symbol.toStringTag in machines ? isModule(machines) : true))
+    return false;
+  if (Array.isArray(machines) || Object.keys(machines).length > machinesMax) return false;
+  const names = new Map<unknown, string>();
+  for (const [name, machine] of Object.entries(machines)) {
+    if (!isName(name))
+      throw invalidOption('machines', `has the name "${name}"; expected ${nodeIdRule}`);
+    if (typeof machine !== 'function')
+      throw invalidOption(
+        'machines',
+        `gives "${name}" no function; pass the result of defineMachine, or a function that creates a state machine`,
+      );
+    if (names.has(machine))
+      throw invalidOption(
+        'machines',
+        `has the same machine as "${names.get(machine)}" and "${name}", so a call could not tell them apart; define it once for each name`,
+      );
+    names.set(machine, name);
+  }
+  return true;
+}
+
+/** A `Map` or a promise would look like an object without machines. */
+function isModule(value: object): boolean {
+  return Reflect.get(value, Symbol.toStringTag) === 'Module';
+}
+
+/** The name under which the option `machines` has a machine. */
+export function nameOfMachine({ machines }: MachineOptions, machine: unknown): string | undefined {
+  for (const [name, each] of machines) if (each === machine) return name;
+  return undefined;
+}
+
+/** The hash space of a name; undefined while its partitions do not exist. */
+export function spaceOfName(
+  options: MachineOptions,
+  map: PartitionMap,
+  name: string,
+): number | undefined {
+  const space = map.machines.indexOf(name);
+  if (space !== -1) return space;
+  const isFirst = options.machines.get(name) === options.stateMachine;
+  return isFirst && map.ranges[0]?.fromHash === 0 ? 0 : undefined;
+}
+
+/** @param space undefined for a partition without keys */
+export function factoryOf(
+  { stateMachine, machines }: MachineOptions,
+  map: PartitionMap,
+  space: number | undefined,
+): MachineFactory | undefined {
+  if (space === undefined) return stateMachine;
+  return machines.get(map.machines[space] ?? '') ?? (space === 0 ? stateMachine : undefined);
+}
+
+/** The names that the map has yet to get. The name of `stateMachine` comes first. */
+export function unrecordedNames(options: MachineOptions, map: PartitionMap): string[] {
+  const names = [...options.machines.keys()].filter((name) => !map.machines.includes(name));
+  const first = names.filter((name) => spaceOfName(options, map, name) === 0);
+  return [...(hasUnnamedKeys(map) ? first : []), ...names.filter((name) => !first.includes(name))];
+}
+
+/**
+ * A node that has a new name and lacks an old one may have renamed a machine, whose new partitions
+ * would hide its state.
+ */
+export function renamingRefusal(
+  options: MachineOptions,
+  map: PartitionMap,
+): KommanderError | undefined {
+  const added = [...options.machines.keys()].find(
+    (name) => spaceOfName(options, map, name) === undefined,
+  );
+  const lacked = map.machines.find(
+    (name, space) => name !== undefined && factoryOf(options, map, space) === undefined,
+  );
+  if (added === undefined || lacked === undefined) return undefined;
+  return invalidOption(
+    'machines',
+    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state; a renamed machine must keep its name here, as in { ${lacked}: ${added} }. To give "${lacked}" up, deploy without both, and call removeMachine`,
+  );
+}
