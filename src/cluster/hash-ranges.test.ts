@@ -132,11 +132,9 @@ test('no map has less than one partition or more than 65535', () => {
   assert.equal(evenRanges(65_535).length, 65_535);
 });
 
-test('something that is no hash has no owner', () => {
-  const ranges = evenRanges(3);
-  for (const hash of [-1, hashEnd, Number.NaN]) {
-    assert.throws(() => partitionOfHash(ranges, hash), { name: 'AssertionError' }, String(hash));
-  }
+test('something that is no hash, or is in no space of the map, has no owner', () => {
+  for (const hash of [-1, Number.NaN]) assert.throws(() => partitionOfHash(evenRanges(3), hash));
+  assert.throws(() => partitionOfHash(evenRanges(3), hashEnd), { code: 'INVALID_ARGUMENT' });
 });
 
 test('sequential keys spread evenly: the fullest of 16 partitions has less than 3 % too many', () => {

@@ -1,7 +1,7 @@
 // Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's
 // ranges. The hash is xxHash32 with seed 0. It decides where data is stored, so it must never
-// change. Each named machine has a hash space of its own: inside the library, space n has the hashes
-// n × 2^32 + hash, so one list of ranges routes the keys of all machines.
+// change. Each named machine has a hash space of its own: inside the library, space n has the
+// hashes n × 2^32 + hash, so one list of ranges routes the keys of all machines.
 
 import { assert } from '../base/assert.ts';
 import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
@@ -74,8 +74,8 @@ export function spaceAround(hash: number): Hashes {
 }
 
 /**
- * What is wrong with `ranges`; undefined if they ascend and cover every hash of these spaces exactly
- * once.
+ * What is wrong with `ranges`; undefined if they ascend and cover every hash of these spaces
+ * exactly once.
  */
 export function brokenRuleOf(
   ranges: readonly HashRange[],

@@ -38,7 +38,9 @@ import type { Roster } from './roster.ts';
 export type MapCommand =
   | ({ readonly kind: 'create'; readonly placement: Placement } & FirstReplicas)
   | { readonly kind: 'remove'; readonly partitionId: PartitionId }
-  /** `atHash` is the first hash of the new partition, without its space; undefined for the middle. */
+  /**
+   * `atHash` is the first hash of the new partition, without its space; undefined for the middle.
+   */
   | {
       readonly kind: 'split';
       readonly partitionId: PartitionId;

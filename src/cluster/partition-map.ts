@@ -176,7 +176,9 @@ export function isMerged(map: PartitionMap, partitionId: PartitionId): boolean {
   return isRetired(map, partitionId) && map.mergedIds.includes(partitionId);
 }
 
-/** What is wrong with the ranges of a map; undefined if every key of every machine has one owner. */
+/**
+ * What is wrong with the ranges of a map; undefined if every key of every machine has one owner.
+ */
 export function brokenRangeRuleOf(map: PartitionMap): string | undefined {
   const named = map.machines.flatMap((name, space) => (name === undefined ? [] : space));
   const hasFirst = map.machines.length === 0 || hasUnnamedKeys(map);
@@ -188,7 +190,9 @@ export function hasUnnamedKeys({ machines, ranges }: PartitionMap): boolean {
   return machines[0] === undefined && ranges[0]?.fromHash === 0;
 }
 
-/** The hash space of a partition; undefined if it was created without keys, or is not in the map. */
+/**
+ * The hash space of a partition; undefined if it was created without keys, or is not in the map.
+ */
 export function spaceOf(map: PartitionMap, partitionId: PartitionId): number | undefined {
   const range = map.entries.get(partitionId)?.range ?? changeOf(map, partitionId)?.range;
   return range && spaceOfHash(range.fromHash);

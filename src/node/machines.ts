@@ -1,5 +1,5 @@
-// Creates the state machine of a partition, and checks what the options `stateMachine` and `machines`
-// return.
+// Creates the state machine of a partition, and checks what the options `stateMachine` and
+// `machines` return.
 
 import { invalidOption } from '../base/errors.ts';
 import { partitionBusy } from '../cluster/map-commands.ts';

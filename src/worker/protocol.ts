@@ -139,7 +139,9 @@ export interface ApplicationHandlers extends MachineHandlers {
 }
 
 export interface MachineHandlers {
-  /** Undefined: the partition has no machine. Without a name, the option `stateMachine` is meant. */
+  /**
+   * Undefined: the partition has no machine. Without a name, the option `stateMachine` is meant.
+   */
   shapeOf(id: PartitionId, name: string | undefined): Shape | undefined;
   forgetMachine(id: PartitionId): void;
   agenda(id: PartitionId): Agenda | Promise<Agenda>;

@@ -270,7 +270,9 @@ function isSettled(cluster: Cluster): boolean {
   });
 }
 
-/** Whether a node waits for the partitions of a machine, and no other node's options prevent them. */
+/**
+ * Whether a node waits for the partitions of a machine, and no other node's options prevent them.
+ */
 function isNaming({ running, isIsolated }: Seat): boolean {
   if (running === undefined || isIsolated) return false;
   const { settings, cluster, control } = running.host;

@@ -92,8 +92,8 @@ export class StandIns {
   }
 
   /**
-   * The node needs to know the machine's methods at once, but a running node waits only one tick for
-   * them, and then gets a provisional machine.
+   * The node needs to know the machine's methods at once, but a running node waits only one tick
+   * for them, and then gets a provisional machine.
    */
   #create(id: PartitionId, name: string | undefined): StateMachine {
     if (!this.#shapes.has(id) || this.#shapes.get(id)?.name !== name) {

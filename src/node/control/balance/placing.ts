@@ -109,8 +109,8 @@ export async function firstReplicas(
 }
 
 /**
- * As `firstReplicas`, for several new partitions that take the results in turn. After one result for
- * each node, every node has had its share.
+ * As `firstReplicas`, for several new partitions that take the results in turn. After one result
+ * for each node, every node has had its share.
  */
 export async function spreadReplicas(
   operation: Operation,
@@ -140,8 +140,9 @@ export async function spreadReplicas(
 }
 
 /**
- * Gives partitions that one command has just created to the nodes that have joined or got their vote since
- * `firstReplicas`. A node that is not in partition 0 yet will find the new partitions by itself.
+ * Gives partitions that one command has just created to the nodes that have joined or got their
+ * vote since `firstReplicas`. A node that is not in partition 0 yet will find the new partitions by
+ * itself.
  * @throws as `changePartitions`
  */
 export async function addLatecomers(

@@ -1,6 +1,6 @@
-// Gives each name of the option `machines` its partitions. Every node with a new name tries, as soon
-// as the members have that name too; partition 0 lets only the first command for a name take effect
-// (docs/internals/splits-and-merges.md#named-machines).
+// Gives each name of the option `machines` its partitions. Every node with a new name tries, as
+// soon as the members have that name too; partition 0 lets only the first command for a name take
+// effect (docs/internals/splits-and-merges.md#named-machines).
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';

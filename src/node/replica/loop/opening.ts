@@ -42,8 +42,8 @@ export function openStoredPartition(replicas: Replicas, stored: StoredPartition)
 }
 
 /**
- * Starts the empty replicas that have waited for a name. A node that joins begins with the first map
- * of its cluster, in which the partitions of `stateMachine` have none.
+ * Starts the empty replicas that have waited for a name. A node that joins begins with the first
+ * map of its cluster, in which the partitions of `stateMachine` have none.
  */
 export function startNamed(replicas: Replicas): void {
   for (const partition of replicas.partitions.values()) {

@@ -1,6 +1,7 @@
-// The hash space of each partition of this node, which decides its machine. The map tells it, except
-// for the target of a split that is ahead of the map, and for a partition that has left the map and
-// is not deleted yet. The store keeps the spaces of those, because a restart needs their machines.
+// The hash space of each partition of this node, which decides its machine. The map tells it,
+// except for the target of a split that is ahead of the map, and for a partition that has left the
+// map and is not deleted yet. The store keeps the spaces of those, because a restart needs their
+// machines.
 
 import { type PartitionMap, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -454,8 +454,8 @@ export interface KommanderNode
     machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedRoute<State, Command, Result, Queries>;
   /**
-   * Writes and reads by key on any node, across splits and moves. Without one of the `machines`, the
-   * key is one of `stateMachine`.
+   * Writes and reads by key on any node, across splits and moves. Without one of the `machines`,
+   * the key is one of `stateMachine`.
    *
    * @throws INVALID_ARGUMENT
    */
