@@ -79,6 +79,7 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
       { code: 'NO_LEADER' },
     );
   };
+  let listed: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
   const keys: MachineKeys = {
     isPlaced: () => spaceNow() !== undefined,
     whenPlaced: (options) =>
@@ -98,18 +99,22 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
       keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
-      const space = spaceNow();
-      const { ranges, entries } = source.map();
-      return ranges
-        .filter(({ fromHash }) => spaceOfHash(fromHash) === space)
-        .map(({ partitionId, ...range }) => ({
-          partitionId,
-          ...plainHashes(range),
-          rangeVersion: entries.get(partitionId)?.rangeVersion ?? 0,
-        }));
+      const map = source.map();
+      if (listed?.map !== map) listed = { map, ranges: rangesIn(map, spaceNow()) };
+      return listed.ranges;
     },
   };
   return keys;
+}
+
+function rangesIn({ ranges, entries }: PartitionMap, space: number | undefined): MachineRange[] {
+  return ranges
+    .filter(({ fromHash }) => spaceOfHash(fromHash) === space)
+    .map(({ partitionId, ...range }) => ({
+      partitionId,
+      ...plainHashes(range),
+      rangeVersion: entries.get(partitionId)?.rangeVersion ?? 0,
+    }));
 }
 
 /** The option may also be a function that calls the typed machine. */

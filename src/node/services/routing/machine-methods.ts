@@ -4,7 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Machine } from '../../../typed/machine.ts';
+import type { TypedMachine } from '../../../typed/machine.ts';
 import type {
   KommanderNode,
   MachineFactory,
@@ -19,7 +19,7 @@ import type { MachineKeys, MachineRange } from './machine-keys.ts';
 import { type Owner, onlyPartition, typedPartition, typedRoute } from './typed-handles.ts';
 
 type Key = string | Uint8Array;
-type AnyMachine = Machine<unknown, unknown, unknown>;
+type AnyMachine = TypedMachine<unknown, unknown, unknown>;
 
 /** The forms of the methods that take no machine. */
 export interface PlainMethods {

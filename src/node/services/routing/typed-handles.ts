@@ -161,7 +161,7 @@ function typedCalls<State, Command, Result, Queries>(
   // One check is enough for a key too: a range passes only to partitions of the same machine. A
   // merged partition has no machine any more. Its feed may still be served, and the other calls say
   // where to go.
-  const instanceNow = (): RestorableInstance<unknown> | undefined => {
+  const instanceNow = (): ReturnType<typeof instanceOf> => {
     const id = target.partitionId();
     return owner.isMerged(id) ? undefined : instanceFor(owner, id, machine);
   };

@@ -436,7 +436,7 @@ export interface KommanderNode
    * @throws INVALID_ARGUMENT this node was not given the machine, or it has several partitions
    */
   partition<State, Command, Result, Queries>(
-    machine: Machine<State, Command, Result, Queries>,
+    machine: TypedMachine<State, Command, Result, Queries>,
   ): TypedPartition<State, Command, Result, Queries>;
   /**
    * A typed handle for a partition, with the commands, results and state of its machine.
