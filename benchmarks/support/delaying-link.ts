@@ -43,7 +43,7 @@ function delay(from: Socket, to: Socket, delayMs: number): void {
       else to.write(chunk, () => account(-chunk.byteLength));
     }
     to.uncork();
-    if (held[0] !== undefined) setTimeout(release, held[0].dueMs - performance.now());
+    if (held[0] !== undefined) setTimeout(release, Math.max(1, held[0].dueMs - performance.now()));
   };
   const account = (byteLength: number): void => {
     heldBytes += byteLength;
