@@ -263,7 +263,7 @@ function finish(
   if (last === undefined) return;
   countApplied(replicas, partition, entries);
   replicas.meters.appliedEntries += entries.length;
-  settleApplied(partition, entries, results);
+  settleApplied(replicas, partition, entries, results);
   noteApplied(replicas, partition, last.index);
 }
 

@@ -11,6 +11,7 @@ import { noteBaseStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
+import { noteSynced } from '../ticks/distance.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 
 /** Called by the writer, in the order of the requests. */
@@ -24,6 +25,7 @@ export function handleDurable(replicas: Replicas, request: StorageRequest): void
   request.onDurable?.();
   if (partition.stopped !== undefined) return;
   if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
+  noteSynced(replicas, partition, write.entries.at(-1)?.index ?? 0);
   for (const response of responses) deliver(replicas, partition, response);
   if (write.base !== undefined) noteRangeStored(replicas, partition);
   trimCache(partition, replicas.partitions.size);

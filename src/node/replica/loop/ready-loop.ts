@@ -21,6 +21,7 @@ import {
   proposeAfterWrite,
 } from '../storage/queue.ts';
 import { startWrite } from '../storage/writer.ts';
+import { noteCommitted } from '../ticks/distance.ts';
 import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 
@@ -85,6 +86,7 @@ function gather(replicas: Replicas, partition: Partition): void {
 
 function handOut(replicas: Replicas, partition: Partition): void {
   const ready = takeReady(partition.raft);
+  noteCommitted(replicas, partition);
   for (const message of ready.messages) {
     if (message.type === 'installSnapshot') startSnapshotSend(replicas, partition, message);
     else sendPaced(replicas, partition, message);

@@ -18,6 +18,7 @@ import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
+import { answerHeld, answerInTurn, isPortioning } from './answering.ts';
 import {
   cutShort,
   diskFull,
@@ -147,6 +148,7 @@ export function awaitApplied(
 
 /** Answers the callers whose writes are among the applied entries. */
 export function settleApplied(
+  replicas: Replicas,
   partition: Partition,
   entries: readonly Entry[],
   results: readonly unknown[] | undefined,
@@ -160,7 +162,7 @@ export function settleApplied(
   for (const proposal of pending) {
     if (proposal.firstIndex > last.index) break;
     examined += 1;
-    if (!trySettle(partition, proposal, entries, results)) unfinished.push(proposal);
+    if (!trySettle(replicas, partition, proposal, entries, results)) unfinished.push(proposal);
   }
   if (examined === pending.length) partition.proposals.pending = unfinished;
   else if (examined > 0) pending.splice(0, examined, ...unfinished);
@@ -168,6 +170,7 @@ export function settleApplied(
 
 /** @returns false when more entries of the proposal have to be applied first */
 function trySettle(
+  replicas: Replicas,
   partition: Partition,
   proposal: Proposal,
   entries: readonly Entry[],
@@ -179,7 +182,7 @@ function trySettle(
     // The common case, without a list of its own.
     const at = firstIndex - offset;
     const entry = must(entries[at], 'a pending index is not skipped');
-    if (entry.term === term) succeed(partition, proposal, entry, results?.[at]);
+    if (entry.term === term) succeed(replicas, partition, proposal, entry, results?.[at]);
     else fail(partition, proposal, lost(partition, firstIndex));
     return true;
   }
@@ -196,7 +199,7 @@ function trySettle(
     proposal.results.push(results?.[at]);
   }
   if (end !== lastIndex - offset + 1) return false;
-  succeed(partition, proposal, entries[end - 1] as Entry, proposal.results);
+  succeed(replicas, partition, proposal, entries[end - 1] as Entry, proposal.results);
   return true;
 }
 
@@ -258,6 +261,7 @@ export function failProposals(
   error: KommanderError,
   refusal: KommanderError = withoutEffect(error),
 ): void {
+  answerHeld(replicas);
   const { forwarded } = partition.proposals;
   for (const { proposals } of forwarded.values())
     for (const proposal of proposals) refuse(replicas, partition, proposal, error);
@@ -292,7 +296,13 @@ export function refuse(
   fail(partition, proposal, error);
 }
 
-function succeed(partition: Partition, proposal: Proposal, last: Entry, result: unknown): void {
+function succeed(
+  replicas: Replicas,
+  partition: Partition,
+  proposal: Proposal,
+  last: Entry,
+  result: unknown,
+): void {
   uncount(partition, proposal);
   const { origin } = proposal;
   const { index, term } = last;
@@ -304,8 +314,15 @@ function succeed(partition: Partition, proposal: Proposal, last: Entry, result: 
       // `settleMembershipWaits` answers the caller once the joint configuration is left.
       partition.membership.waits.add(origin.wait, { index, term });
       return;
-    case 'local':
-      origin.wait.succeed(new Committed(index, term, payloadTimestamp(last), result));
+    case 'local': {
+      const { wait } = origin;
+      const committed = new Committed(index, term, payloadTimestamp(last), result);
+      if (!isPortioning(replicas, partition) || proposal.systemType !== undefined)
+        return wait.succeed(committed);
+      const { request, entryCount } = proposal;
+      const writeCount = request?.kind === 'write' ? request.commands.length : entryCount;
+      answerInTurn(replicas, partition, { wait, result: committed, writeCount });
+    }
   }
 }
 

@@ -40,7 +40,7 @@ export async function tryApplyStep(
   ranging.isChanging = true;
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds
   // writes until they have.
-  settleApplied(partition, [stored], undefined);
+  settleApplied(replicas, partition, [stored], undefined);
   // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
   await partition.snapshots.taking;

@@ -16,6 +16,7 @@ import { type LedgerWork, newLedgerWork } from './ledger.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import type { Partition } from './partition.ts';
+import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
@@ -78,6 +79,7 @@ export interface Replicas extends Shared {
   readonly turns: Turns;
   readonly quiet: NodeQuiet<Partition>;
   readonly pacing: Pacing<Partition>;
+  readonly answers: Answers;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
   readonly checkpoints: CheckpointSchedule;
@@ -107,6 +109,7 @@ export function newReplicas(
     turns: newTurns(),
     quiet: { campaigners: [], exchanges: new Map() },
     pacing: newPacing(),
+    answers: newAnswers(),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),
     checkpoints: newCheckpointSchedule(),

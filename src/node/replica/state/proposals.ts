@@ -119,6 +119,32 @@ export function newProposals(): Proposals {
   return { queue: [], pending: [], forwarded: new LazyMap(), entries: 0, bytes: 0, systemCount: 0 };
 }
 
+/** The answers that a node gives in portions (`proposals/answering.ts`). */
+export interface Answers {
+  /** Oldest first. Their writes are applied, and they wait at most until `dueMs`. */
+  readonly held: {
+    readonly wait: Wait<CommitResult>;
+    readonly result: CommitResult;
+    readonly writeCount: number;
+  }[];
+  /** When the current portion began; undefined if there is none, and so nothing is held. */
+  portionAtMs: number | undefined;
+  dueMs: number;
+  /** That of the partition whose answers began the portions. */
+  roundTripMs: number;
+  /** The size of a portion, and what is left of the current one. */
+  portionWrites: number;
+  leftWrites: number;
+}
+
+/** Smaller portions would cost more in messages and syncs than they save. */
+export const portionWritesMin = 128;
+
+export function newAnswers(): Answers {
+  const times = { portionAtMs: undefined, dueMs: 0, roundTripMs: 0 };
+  return { held: [], ...times, portionWrites: portionWritesMin, leftWrites: 0 };
+}
+
 const noData = new Uint8Array(0);
 
 /** A checkpoint, answered when this node has applied it. The leader fills in its data. */

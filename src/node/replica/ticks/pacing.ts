@@ -8,6 +8,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
+import { timeAppend } from './distance.ts';
 
 /**
  * After this many appends, each within `streakGapTicks` of the one before, another one is expected.
@@ -36,6 +37,7 @@ export function noteAppended(
 ): void {
   partition.pace ??= newPace();
   const { pace } = partition;
+  if (pace.appendedAtTick !== replicas.node.tickCount) timeAppend(replicas, partition, pace);
   const isClose = replicas.node.tickCount - pace.appendedAtTick <= streakGapTicks;
   pace.streak =
     isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;

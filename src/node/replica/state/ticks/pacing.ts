@@ -1,6 +1,6 @@
 // What a leader keeps in order to leave out messages (`ticks/pacing.ts`).
 
-import type { AppendEntries, LogIndex } from '../../../../raft/types.ts';
+import type { AppendEntries, LogIndex, Term } from '../../../../raft/types.ts';
 
 /** The recent writes and heartbeats of a partition that has taken writes as a leader. */
 export interface Pace {
@@ -21,6 +21,14 @@ export interface Pace {
   beatAtTick: number;
   beatIndex: LogIndex;
   formerBeatIndex: LogIndex;
+  /** The append that is timed (`ticks/distance.ts`), until it is synced and committed. */
+  timedTerm: Term;
+  timedAtMs: number;
+  timedSyncIndex: LogIndex | undefined;
+  timedCommitIndex: LogIndex | undefined;
+  /** The shortest recent times from an append to its sync, and to its commit. */
+  syncMsMin: number | undefined;
+  commitMsMin: number | undefined;
 }
 
 export function newPace(): Pace {
@@ -34,6 +42,12 @@ export function newPace(): Pace {
     beatAtTick: 0,
     beatIndex: 0,
     formerBeatIndex: 0,
+    timedTerm: 0,
+    timedAtMs: 0,
+    timedSyncIndex: undefined,
+    timedCommitIndex: undefined,
+    syncMsMin: undefined,
+    commitMsMin: undefined,
   };
 }
 

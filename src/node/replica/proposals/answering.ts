@@ -1,0 +1,89 @@
+// Answers the callers of committed writes, in portions if the quorum is far away. Callers that are
+// answered together write again together. Such a batch passes callers, leader, network and follower
+// one after another, so each write takes a round trip plus the work for all of them. A portion
+// leaves while the next one is answered, and portions that have left apart stay apart. On a short
+// network, larger batches are worth more, and everybody is answered at once.
+
+import type { CommitResult, Wait } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { type Answers, portionWritesMin } from '../state/proposals.ts';
+import { roundTripMsOf } from '../ticks/distance.ts';
+
+/** The quorum is far away from this round trip on. */
+const farMsMin = 5;
+/** The callers of a portion should work for this share of a round trip. */
+const portionShare = 1 / 50;
+/** After this share of a round trip, all callers that still wait are answered. */
+const heldShareMax = 1 / 2;
+
+/** Whether answers must go through `answerInTurn`. They keep their order. */
+export function isPortioning({ answers }: Replicas, partition: Partition): boolean {
+  return answers.held.length > 0 || roundTripMsOf(partition) >= farMsMin;
+}
+
+/** Answers a caller now, or with a later portion. */
+export function answerInTurn(
+  replicas: Replicas,
+  partition: Partition,
+  answer: {
+    readonly wait: Wait<CommitResult>;
+    readonly result: CommitResult;
+    readonly writeCount: number;
+  },
+): void {
+  const { answers } = replicas;
+  if (answers.portionAtMs === undefined) {
+    answers.roundTripMs = roundTripMsOf(partition);
+    answers.dueMs = beginPortion(replicas) + answers.roundTripMs * heldShareMax;
+  }
+  if (answers.leftWrites > 0 && answers.held.length === 0) give(answers, answer);
+  else answers.held.push(answer);
+}
+
+/** Answers all callers that wait for their portion. */
+export function answerHeld({ answers }: Replicas): void {
+  for (const answer of answers.held.splice(0)) give(answers, answer);
+}
+
+function give(answers: Answers, { wait, result, writeCount }: Answers['held'][number]): void {
+  answers.leftWrites -= writeCount;
+  wait.succeed(result);
+}
+
+/** @returns the time */
+function beginPortion(replicas: Replicas): number {
+  const { answers } = replicas;
+  answers.leftWrites = answers.portionWrites;
+  answers.portionAtMs = nowMs(replicas);
+  replicas.settings.clock.defer(() => endPortion(replicas));
+  return answers.portionAtMs;
+}
+
+/** The callers of the portion have run. Their time gives the size of the next one. */
+function endPortion(replicas: Replicas): void {
+  const { answers } = replicas;
+  const tookMs = nowMs(replicas) - (answers.portionAtMs ?? 0);
+  const factor = Math.min(2, Math.max(0.5, (answers.roundTripMs * portionShare) / tookMs));
+  if (answers.held.length > 0 || factor < 1)
+    answers.portionWrites = Math.max(portionWritesMin, Math.round(answers.portionWrites * factor));
+  if (answers.held.length === 0) {
+    answers.portionAtMs = undefined;
+    return;
+  }
+  // A turn appends their writes first, and the sockets send them in the round after that.
+  replicas.settings.clock.defer(() => replicas.settings.clock.defer(() => nextPortion(replicas)));
+}
+
+function nextPortion(replicas: Replicas): void {
+  const { answers } = replicas;
+  if (beginPortion(replicas) >= answers.dueMs) return answerHeld(replicas);
+  let count = 0;
+  for (const answer of answers.held) {
+    if (answers.leftWrites <= 0) break;
+    give(answers, answer);
+    count += 1;
+  }
+  answers.held.splice(0, count);
+}

@@ -1,0 +1,99 @@
+// Writes over a long network, in virtual time. Only the callers take time to compute.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { must } from '../../src/base/assert.ts';
+import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+
+const data = text('sixteen bytes...');
+
+/** `a` leads, and has written once. */
+async function distantCluster(roundTripMs: number, syncMs: number): Promise<NodeCluster> {
+  const cluster = nodeCluster({
+    settings: { electionTicks: 50 },
+    machine: () => ({ apply() {} }),
+  });
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  for (const seat of cluster.seats.values()) {
+    seat.disk.latencyMs = syncMs;
+    const transport = must(seat.transport, 'the node runs');
+    const send = transport.send.bind(transport);
+    transport.send = (...sent) => {
+      cluster.time.setTimer(roundTripMs / 2, () => send(...sent));
+      return true;
+    };
+  }
+  await cluster.run(100);
+  await cluster.drive(cluster.node('a').replicate(1, 'put', data));
+  return cluster;
+}
+
+/** Each caller writes eight times, and computes after every answer. @returns the median wait */
+async function medianMsOf(cluster: NodeCluster, callerCount: number, workMs: number) {
+  const { time } = cluster;
+  const waitsMs: number[] = [];
+  let lastIndex = 0;
+  const call = async (): Promise<void> => {
+    for (let count = 0; count < 8; count++) {
+      const beganMs = time.monotonicMs();
+      const { index } = await cluster.node('a').replicate(1, 'put', data);
+      assert.ok(index > lastIndex, 'answers come in the order of the log');
+      lastIndex = index;
+      if (count >= 4) waitsMs.push(time.monotonicMs() - beganMs);
+      time.stall(workMs);
+    }
+  };
+  await cluster.drive(Promise.all(Array.from({ length: callerCount }, call)));
+  return must(waitsMs.sort((a, b) => a - b)[waitsMs.length >> 1], 'there were writes');
+}
+
+test('with thousands in flight, a write takes one round trip, and not the work of all callers too', async () => {
+  await using cluster = await distantCluster(20, 0.5);
+  // The callers compute for 16 ms together.
+  const medianMs = await medianMsOf(cluster, 4_096, 0.004);
+  assert.ok(medianMs > 20 && medianMs < 1.2 * 20, `${medianMs} ms`);
+});
+
+test('a slow disk on a short network gets all writes in one batch', async () => {
+  await using cluster = await distantCluster(0.2, 10);
+  const syncCount = (): number => cluster.node('a').status().wal.syncCount;
+  const before = syncCount();
+  await medianMsOf(cluster, 512, 0.004);
+  assert.equal(syncCount() - before, 8);
+});
+
+test('no answer is held for more than half a round trip', async () => {
+  await using cluster = await distantCluster(20, 0.5);
+  const { time } = cluster;
+  const answeredMs: number[] = [];
+  const write = async (): Promise<void> => {
+    await cluster.node('a').replicate(1, 'put', data);
+    answeredMs.push(time.monotonicMs());
+  };
+  // Other work of the process takes 2 ms in every round of the event loop.
+  const work = (): void => {
+    time.stall(2);
+    if (answeredMs.length < 4_096) time.defer(work);
+  };
+  time.defer(work);
+  await cluster.drive(Promise.all(Array.from({ length: 4_096 }, write)));
+  const heldMs = Math.max(...answeredMs) - Math.min(...answeredMs);
+  assert.ok(heldMs > 0 && heldMs <= 10 + 2, `${heldMs} ms`);
+});
+
+test('a node that closes has answered the writes that it has applied', async () => {
+  await using cluster = await distantCluster(20, 0);
+  const node = cluster.node('a');
+  let answerCount = 0;
+  const writes = Array.from({ length: 4_096 }, async () => {
+    await node.replicate(1, 'put', data);
+    answerCount += 1;
+  });
+  const closing = Promise.race(writes).then(async () => {
+    assert.ok(answerCount < writes.length);
+    await node.close();
+    assert.equal(answerCount, writes.length);
+  });
+  await cluster.drive(closing);
+});
