@@ -20,6 +20,7 @@ import type {
   TypedMachine,
 } from './service/service.ts';
 import { type ServiceStore, storageOf } from './service/store.ts';
+import { stampMsFor } from './service/time.ts';
 import { type Versions, versionsOf } from './service/versions.ts';
 import { dataCodec } from './table/data-codec.ts';
 import { checkDefinition } from './validation.ts';
@@ -133,7 +134,7 @@ function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
     version: header.version,
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
-    dueMs: dueMs !== undefined && dueMs <= header.timeMs ? 0 : dueMs,
+    dueMs: dueMs && stampMsFor(header, dueMs),
   };
 }
 

@@ -1,8 +1,18 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
+import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
 import { jsonCodec } from '../../src/typed/data/json-codec.ts';
 import { finished } from '../../src/typed/data/steps.ts';
+import { encodeSections, readSections } from '../../src/typed/memory/sections.ts';
+import {
+  decodeCall,
+  decodeRequest,
+  decodeValue,
+  encodeCall,
+  encodeRequest,
+  encodeValue,
+} from '../../src/typed/service/formats.ts';
 import {
   decodeFocus,
   decodeOutline,
@@ -50,8 +60,51 @@ const [one, other] = lists.map((each) => outlineAt(each, rootFocus)) as [Uint8Ar
 const listFocus = narrowed(rootFocus, one, other)?.focus ?? rootFocus;
 const groupFocus = jsonBytes({ ...decodeFocus(listFocus), end: 501 });
 
+const calls = [[], [{ seats: 1 }], [state, 1]].map((inputs) => ({
+  name: 'book',
+  key: 'hamlet',
+  firstVersion: 1,
+  lastVersion: 2,
+  inputs,
+}));
+
 export const typedDecoders: readonly Decoder[] = [
   ...codecDecoders,
+  decoderOf({
+    ...facts,
+    name: 'service-call',
+    covers: ['typed/service/formats.ts#decodeCall'],
+    samples: calls.map(encodeCall),
+    decode: decodeCall,
+  }),
+  decoderOf({
+    ...facts,
+    name: 'service-request',
+    covers: ['typed/service/formats.ts#decodeRequest'],
+    form: 'bytes',
+    samples: calls.map((call) => encodeRequest(call, 5)),
+    decode: decodeRequest,
+  }),
+  decoderOf({
+    ...facts,
+    name: 'service-value',
+    covers: ['typed/service/formats.ts#decodeValue'],
+    form: 'bytes',
+    samples: [state, { list: [1] }].map((value) => Buffer.from(encodeValue(value))),
+    decode: (bytes) => decodeValue(Buffer.from(bytes).toString()),
+  }),
+  decoderOf({
+    ...facts,
+    name: 'service-sections',
+    covers: ['typed/memory/sections.ts#readSections'],
+    form: 'bytes',
+    samples: [Buffer.concat([...encodeSections([one, other], () => rootFocus)])],
+    async decode(bytes) {
+      const sections = await readSections(snapshotDataOf(bytes));
+      await sections.first?.bytes();
+      return sections.second().bytes();
+    },
+  }),
   decoderOf({
     ...facts,
     name: 'typed-state-in-pieces',

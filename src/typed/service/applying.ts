@@ -25,6 +25,7 @@ import {
 } from './formats.ts';
 import { addRecord } from './journal.ts';
 import type { ServiceStore } from './store.ts';
+import { advanceTime } from './time.ts';
 import { otherKind, type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
 
 /** One replica of a typed machine. */
@@ -147,10 +148,8 @@ function switchTo({ versions, store }: Replica, number: number, entry: Committed
   return version;
 }
 
-/** The time of an entry. The timestamps of a log may go back after a merge or a wrong clock. */
 function advance({ header }: ServiceStore, { timestamp }: CommittedEntry): number {
-  header.timeMs = Math.max(header.timeMs, timestampWallMs(timestamp));
-  return header.timeMs;
+  return advanceTime(header, timestampWallMs(timestamp));
 }
 
 interface Run {

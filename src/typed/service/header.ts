@@ -10,12 +10,14 @@ export interface Header {
   version: number;
   /** The latest time of any entry, in milliseconds since 1970. */
   timeMs: number;
+  /** Above 0 while the time is ahead of corrected timestamps (`time.ts`). */
+  leadMs: number;
   /** The position of the journal's last record, even if that record is gone. */
   lastPosition: number;
 }
 
 export function firstHeader(version = 0): Header {
-  return { version, timeMs: 0, lastPosition: 0 };
+  return { version, timeMs: 0, leadMs: 0, lastPosition: 0 };
 }
 
 /** The header of the part in `range`, or with `isRest` of what stays when that part has gone. */
@@ -35,6 +37,7 @@ export function mergedHeader(
   return {
     version: Math.max(target.version, source.version),
     timeMs: Math.max(target.timeMs, source.timeMs),
+    leadMs: Math.max(target.leadMs, source.leadMs),
     lastPosition: Math.max(target.lastPosition, source.lastPosition),
   };
 }
@@ -42,7 +45,11 @@ export function mergedHeader(
 /** @throws MalformedBytesError */
 export function checkedHeader(value: unknown): Header {
   const header = value as Header | undefined;
-  if ([header?.version, header?.timeMs, header?.lastPosition].every(Number.isSafeInteger))
+  if (
+    [header?.version, header?.timeMs, header?.leadMs, header?.lastPosition].every(
+      Number.isSafeInteger,
+    )
+  )
     return header as Header;
   throw new MalformedBytesError('the header of a service is not valid');
 }

@@ -3,8 +3,14 @@
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { isApplierBusy } from '../../../node/replica/state/apply.ts';
-import { applicationEntries, ledgerEntryIn } from '../../../node/shared/formats/ledger-entries.ts';
+import {
+  applicationEntries,
+  hasPayload,
+  ledgerEntryIn,
+} from '../../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadType } from '../../../node/shared/formats/payload.ts';
 import { replayCrashReport } from '../../../offline/replay.ts';
+import { serviceStepType } from '../../../ports/service-steps.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint, isMember } from '../../../raft/membership.ts';
@@ -186,7 +192,10 @@ function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): vo
   // The command that was applied at a placeholder's index is stored in a later entry.
   if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
   const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
-  for (const { index, type, data } of applicationEntries(entry))
+  const isStep = hasPayload(entry) && payloadType(entry) === serviceStepType;
+  for (const { index, type, data } of isStep
+    ? [{ ...entry, ...decodePayload(entry) }]
+    : applicationEntries(entry))
     contents.set(index, contentOf(type, data));
   for (const [index, content] of contents) {
     const given = order.entries.get(index);

@@ -5,6 +5,7 @@
 import { must } from '../../../base/assert.ts';
 import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
 import { type Hashes, hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
+import { serviceStepType } from '../../../ports/service-steps.ts';
 import type {
   CommittedEntry,
   SnapshotBytes,
@@ -58,6 +59,8 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
     inner,
     apply(entries) {
       for (const entry of entries) {
+        // A step of a service concerns all keys of its partition.
+        if (entry.type === serviceStepType) continue;
         const hash = play
           ? hashOfKey(play.keyOf(entry), ranges.map.keyRouting)
           : must(ranges.hashes.get(contentOf(entry.type, entry.data)), 'a client wrote it');

@@ -303,6 +303,7 @@ function passedOn(machine: StateMachine): Partial<StateMachine> {
   return {
     ...Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)])),
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
+    ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
     ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),
   };
