@@ -4,10 +4,11 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { defineMachine, type KommanderNode, openNode, type StartOptions } from '../../src/index.ts';
+import { defineMachine, type KommanderNode, openNode, saveBackup, type StartOptions } from '../../src/index.ts';
 import { withDefaults } from '../../src/start/defaults.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
+import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { newDirectory } from '../support/stored-directory.ts';
 import { until } from '../support/until.ts';
@@ -78,6 +79,32 @@ test('a development node grows to three, and is found again on other ports', asy
   first = await open(t, { data, secret, nodeId: 'local', listen: moved });
   assert.equal(await add(first, 1), 8);
   await Promise.all([first, ...others].map((node) => node.close()));
+});
+
+test('the offline commands work on the directory, and a backup comes back under any id', async (t) => {
+  const root = await newDirectory(t);
+  const [data, backup, converted, restored] = ['data', 'backup', 'converted', 'restored'].map(
+    (name) => join(root, name),
+  ) as [string, string, string, string];
+  const node = await open(t, { data });
+  await add(node, 5);
+  await saveBackup(node.backup(), backup);
+  await node.close();
+  const [a = ''] = await endpoints(1);
+  for (const words of [
+    ['wal', 'inspect', data],
+    ['wal', 'verify', data],
+    ['wal', 'convert', data, converted, '--engine', 'sqlite'],
+    ['restore', '--from', backup, '--data', restored, '--node-id', 'a', '--members', `a=${a}`],
+  ]) {
+    const { code, stderr } = await runCommand(words);
+    assert.equal(code, 0, stderr);
+  }
+  for (const options of [{ data: converted }, { data: restored, nodeId: 'a', members: { a } }]) {
+    const copy = await open(t, options);
+    assert.equal(await add(copy, 1), 6);
+    await copy.close();
+  }
 });
 
 test('listed members listen where the list says, and tell who is missing', async (t) => {

@@ -120,3 +120,13 @@ export async function runProgram(directory: string, file: string): Promise<strin
   });
   return stdout;
 }
+
+/** The fences of a page that are marked `file=NAME`, by name. */
+export function filesOf(page: string): Map<string, string> {
+  return new Map(
+    fencesOf(read(page)).flatMap(({ mark, text }): [string, string][] => {
+      const name = /^file=(\S+)/.exec(mark)?.[1];
+      return name === undefined ? [] : [[name, text]];
+    }),
+  );
+}

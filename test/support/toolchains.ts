@@ -40,7 +40,7 @@ export const toolchains: readonly Toolchain[] = [
 ];
 
 const main = 'node_modules/kommander/dist/server/main.js';
-const trialCount = 10;
+const trialCount = 11;
 const runMsMax = 600_000;
 const env = { ...process.env, DENO_NO_UPDATE_CHECK: '1', DO_NOT_TRACK: '1' };
 
