@@ -65,7 +65,10 @@ export interface TestCluster extends AsyncDisposable {
   /** Cuts each of these nodes off from all others, until `heal`. */
   isolate(...nodeIds: readonly NodeId[]): void;
   heal(): void;
-  /** Lets `ms` milliseconds pass on all nodes, in far less real time. */
+  /**
+   * Lets `ms` milliseconds pass on all nodes, in far less real time. It stops for timers up to
+   * 500 times, so that they fire at their time; further ones fire at the end.
+   */
   advance(ms: number): Promise<void>;
   /** Waits until the nodes that run and are not isolated have applied all committed entries. */
   settle(): Promise<void>;

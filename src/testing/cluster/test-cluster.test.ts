@@ -89,3 +89,30 @@ test('mistakes and waits in vain end with an error', async () => {
   for (const nodeId of cluster.nodeIds) await cluster.stop(nodeId);
   await assert.rejects(cluster.leaderOf(), { code: 'WAIT_TIMEOUT' });
 });
+
+test('timers fire at their times while hours pass, and may set further timers', async () => {
+  const chime = defineMachine({
+    initial: () => ({ times: [] as number[] }),
+    commands: {
+      ring(state, afterMs: number, { timeMs, setTimer }) {
+        state.times.push(timeMs);
+        setTimer('next', { afterMs }, 'ring', afterMs);
+      },
+    },
+    queries: {
+      minutes: ({ times }) => times.map((ms) => Math.round((ms - Number(times[0])) / 6e4)),
+    },
+  });
+  await using cluster = await testCluster({ stateMachine: chime });
+  const service = cluster.node().service(chime);
+  await service.ring(900_000);
+  await cluster.advance(890_000);
+  assert.deepEqual(await service.minutes(), [0]);
+  await cluster.advance(10_000);
+  assert.deepEqual(await service.minutes(), [0, 15]);
+  await cluster.advance(1_860_000);
+  assert.deepEqual(await service.minutes(), [0, 15, 30, 45]);
+  // A timer that repeats itself quickly does not hold up the time.
+  await service.ring(1);
+  await cluster.advance(3_600_000);
+});

@@ -14,6 +14,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
+import { advance } from './advancing.ts';
 import {
   ownOptions,
   type TestCluster,
@@ -26,8 +27,6 @@ import { type PacedTime, pacedTime } from './paced-time.ts';
 const quickElections = { tickMs: 10, electionTicks: 10 } as const;
 /** Milliseconds of the nodes' time after which a wait fails. */
 const waitMsMax = 60_000;
-/** Milliseconds at the beginning of an `advance` that are not skipped: enough for elections. */
-const unskippedMs = 1_000;
 
 /** The place of one node. Its log stays when the node stops. */
 interface Seat {
@@ -127,7 +126,8 @@ function faceOf(cluster: Cluster): TestCluster {
       for (const seat of seats.values()) seat.isIsolated = false;
       network.heal();
     },
-    advance: (ms) => advance(cluster, ms),
+    advance: (ms) =>
+      advance(time, () => [...seats.values()].flatMap(({ running }) => running?.host ?? []), ms),
     async settle() {
       await waitFor(cluster, 'the nodes have not applied the same entries', () =>
         isSettled(cluster) ? true : undefined,
@@ -217,21 +217,6 @@ async function closeAll(cluster: Cluster): Promise<void> {
   // A test that has failed may have left the nodes in any state, and its own error matters more.
   await Promise.allSettled(running.map(([nodeId]) => stop(cluster, nodeId, 'orderly')));
   cluster.time.stop();
-}
-
-async function advance({ time, seats }: Cluster, ms: number): Promise<void> {
-  if (!Number.isSafeInteger(ms) || ms < 0)
-    throw invalidArgument('ms', `ms is ${ms}; give a whole number of milliseconds, 0 or more`);
-  const now = (): number => time.clock.monotonicMs();
-  const endMs = now() + ms;
-  const runUntil = async (untilMs: number): Promise<void> => {
-    while (now() < untilMs) await time.step(untilMs - now());
-  };
-  await runUntil(Math.min(endMs, now() + unskippedMs));
-  const skippedMs = Math.max(0, endMs - now() - unskippedMs);
-  for (const { running } of seats.values()) if (running) excuseLateness(running.host, skippedMs);
-  time.skip(skippedMs);
-  await runUntil(endMs);
 }
 
 async function waitFor<Found>(

@@ -35,8 +35,10 @@ const entriesMax = 10_000;
 const looksMax = 64;
 
 const remedies = {
-  clock: 'Take the time from the command, or from the timestamp of its entry.',
-  randomness: 'Draw random values and ids before the write, and put them into the command.',
+  clock:
+    'Take the time from the command, or from the timestamp of its entry. A service has context.timeMs.',
+  randomness:
+    'Draw random values and ids before the write, and put them into the command. A service has context.random() and context.newId().',
 } as const;
 
 /** Must be called within `withDisguises`. */

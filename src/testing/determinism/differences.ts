@@ -68,7 +68,8 @@ async function typedState(specimen: Specimen, bytes: Uint8Array): Promise<unknow
   return instanceOf(machine)?.state;
 }
 
-function placeOf([one, other]: readonly [unknown, unknown]): string {
+/** Where two plain values differ. */
+export function placeOf([one, other]: readonly [unknown, unknown]): string {
   let path = '$';
   for (let depth = 0; depth < depthMax; depth++) {
     const [ours, theirs] = [partsOf(one), partsOf(other)];

@@ -6,67 +6,83 @@ import { must } from '../../../base/assert.ts';
 import { badArgument } from '../../../node/shared/bad-argument.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { MachineQueries } from '../../../typed/definition.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
 import { instanceOf, type Machine } from '../../../typed/machine.ts';
+import { commandType } from '../../../typed/service/formats.ts';
+import type { Operation } from '../../../typed/service/operations.ts';
+import { parsed } from '../../../typed/service/schema.ts';
+import type { GivenOf, Service } from '../../../typed/service/service.ts';
 import { findChangingRead, findWritingRead, type Read } from '../../determinism/changing-reads.ts';
 import { dependenceText, findDependence, type Replay } from '../../determinism/dependence.ts';
 import { differenceOf, type Specimen, shown, specimenOf } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
 import { restoreOf, snapshotOf } from './bench.ts';
+import { findLateRefusal, withFirings } from './service-checks.ts';
 
 /** What `checkMachine` tries. */
 export interface MachineCheck<State, Command, Queries = unknown> {
-  /** Applied in this order. Include some that `apply` refuses. */
+  /** Applied in this order. Include some that are refused. A service takes `{ name, input }`. */
   readonly commands: readonly Command[];
   /** The functions that the program gives to `read`. */
   readonly reads?: readonly ((state: Readonly<State>, index: LogIndex) => unknown)[];
   /** Arguments for the machine's queries. A query that is not named here is called without one. */
   readonly queries?: {
-    readonly [Name in keyof Queries]?: readonly (Queries[Name] extends (
-      state: never,
-      argument: infer Argument,
-    ) => unknown
-      ? Argument
-      : never)[];
+    readonly [Name in keyof Queries]?: readonly InputOf<Queries[Name]>[];
   };
 }
+
+type InputOf<Query> = Query extends { readonly options: unknown }
+  ? GivenOf<Query>
+  : Query extends (state: never, input: infer Input, context: never) => unknown
+    ? Input
+    : never;
 
 /** Reads and snapshots are tried after at most about so many of the commands, evenly spread. */
 const stopsMax = 200;
 
 /**
  * Applies the commands to several replicas of a typed machine, and tries its queries and the reads
- * in between.
+ * in between. After the commands, it fires the timers of a service.
  *
  * @throws AssertionError the machine depends on the clock or on a variable outside its state, or
- *   draws random values; a query or a read changes the state; `apply` has a bug, such as a
- *   TypeError; or a snapshot loses something
+ *   draws random values; a query or a read changes the state; a command has a bug, such as a
+ *   TypeError; a command of a service changes the state and then fails; or a snapshot loses
+ *   something
  * @throws INVALID_ARGUMENT the check is not valid, or `check` or the codec refuses a command
  */
 export async function checkMachine<State, Command, Result, Queries>(
-  machine: Machine<State, Command, Result, Queries>,
+  machine:
+    | Machine<State, Command, Result, Queries>
+    | Service<State, unknown, Queries, unknown, Command, Result>,
   check: NoInfer<MachineCheck<State, Command, Queries>>,
 ): Promise<void> {
   if (typeof machine !== 'function' || machine.definition === undefined)
     throw badArgument('machine', 'it is not a result of defineMachine');
-  const { queries = {} } = machine.definition;
+  const definition = machine.definition as unknown as AnyDefinition;
+  const queries = (definition.queries ?? {}) as Readonly<Record<string, Operation>>;
   checkArguments(check, queries);
   const specimen = specimenOf(() => machine(1));
-  const encoded = check.commands.map((command) => machine.encode(command));
+  const commands = check.commands.map((command, at): CommittedEntry => {
+    const place = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
+    return { ...place, ...machine.encode(command), restored: false };
+  });
+  const entries = await withFirings(specimen.machine(), commands);
   const replay: Replay = {
-    entries: () =>
-      encoded.map(({ type, data }, at) => {
-        const place = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
-        return { ...place, type, data: new Uint8Array(data), restored: false };
-      }),
-    nameOf: ({ index }) => `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
+    entries: () => entries.map((entry) => ({ ...entry, data: new Uint8Array(entry.data) })),
+    nameOf: ({ index }) =>
+      index > commands.length
+        ? 'the firing of a timer'
+        : `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
   };
   const dependence = await withDisguises(() => findDependence(specimen, replay));
   // Any use of randomness fails the check, since no number of trials proves that it never changes
   // the state.
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
-  await checkSteps(specimen, replay, (index) => readsOf(check, queries, index));
+  await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
+  const mistake = await findLateRefusal(definition, replay.entries);
+  if (mistake !== undefined) assert.fail(mistake);
 }
 
 type AnyCheck = MachineCheck<never, unknown, Record<string, (state: never, any: unknown) => void>>;
@@ -85,18 +101,27 @@ function checkArguments(given: object, queries: object): void {
       throw badArgument('queries', `"${name}" must name a query, and have a list of arguments`);
 }
 
-function readsOf(check: object, queries: MachineQueries<never>, index: LogIndex): Read<object>[] {
+/** @param entry the last one that was applied */
+function readsOf(
+  check: object,
+  queries: Readonly<Record<string, Operation>>,
+  entry: CommittedEntry | undefined,
+): Read<object>[] {
+  const context = { timeMs: timestampWallMs(entry?.timestamp ?? 0) };
   const { reads = [], queries: asked = {} } = check as AnyCheck;
   return [
     ...Object.entries(queries).flatMap(([name, query]) =>
       (asked[name] ?? [undefined]).map((argument) => ({
         name: `the query "${name}"`,
-        run: (state: object) => query(state as never, structuredClone(argument) as never),
+        async run(state: object) {
+          const { value } = await parsed(query.options?.input, structuredClone(argument));
+          return query(state, value, context as never);
+        },
       })),
     ),
     ...reads.map((read, at) => ({
       name: `reads[${at}]`,
-      run: (state: object) => read(state as never, index),
+      run: (state: object) => read(state as never, entry?.index ?? 0),
     })),
   ];
 }
@@ -108,12 +133,12 @@ function readsOf(check: object, queries: MachineQueries<never>, index: LogIndex)
 async function checkSteps(
   specimen: Specimen,
   replay: Replay,
-  readsAt: (index: LogIndex) => readonly Read<object>[],
+  readsAt: (entry: CommittedEntry | undefined) => readonly Read<object>[],
 ): Promise<void> {
   const entries = replay.entries();
   const stride = Math.ceil(entries.length / stopsMax);
   const machine = specimen.machine();
-  await checkReads(specimen, machine, readsAt(0));
+  await checkReads(specimen, machine, readsAt(undefined));
   for (let from = 0; from < entries.length; from += stride) {
     const batch = entries.slice(from, from + stride);
     const last = must(batch.at(-1), 'a batch has entries');
@@ -126,7 +151,7 @@ async function checkSteps(
       assert.fail(
         `after ${replay.nameOf(last)}, a replica that was restored from a snapshot differs ${place}\n  The snapshot loses something, or apply uses a variable outside the state.`,
       );
-    await checkReads(specimen, machine, readsAt(last.index));
+    await checkReads(specimen, machine, readsAt(last));
   }
 }
 
@@ -138,7 +163,9 @@ async function applyWithoutBug(
   const bugs: Error[] = [];
   must(instanceOf(machine), 'the machine is typed').onBug = ({ error }) => bugs.push(error);
   await machine.apply([entry]);
-  for (const { stack } of bugs) assert.fail(`apply has a bug at ${replay.nameOf(entry)}: ${stack}`);
+  const culprit = entry.type === commandType ? 'apply' : 'a command';
+  for (const { stack } of bugs)
+    assert.fail(`${culprit} has a bug at ${replay.nameOf(entry)}: ${stack}`);
 }
 
 async function checkReads(

@@ -1,0 +1,60 @@
+// Lets a long time pass in a test cluster. The time in which nothing is due is skipped, and the
+// nodes run whenever a timer of a service is due, so that timers can set further timers.
+
+import { invalidArgument } from '../../base/errors.ts';
+import type { Host } from '../../node/host.ts';
+import { excuseLateness } from '../../node/ticker.ts';
+import { Role } from '../../raft/types.ts';
+import type { PacedTime } from './paced-time.ts';
+
+/**
+ * Milliseconds that are not skipped at the beginning and at the end: enough for an election. Timers
+ * that are due without a pause hold up the skipping for the same time at most.
+ */
+const unskippedMs = 1_000;
+/** Stops for timers. Further timers fire late, so that one which repeats itself quickly ends. */
+const stopsMax = 500;
+
+/** @throws INVALID_ARGUMENT */
+export async function advance(
+  time: PacedTime,
+  hosts: () => readonly Host[],
+  ms: number,
+): Promise<void> {
+  if (!Number.isSafeInteger(ms) || ms < 0)
+    throw invalidArgument('ms', `ms is ${ms}; give a whole number of milliseconds, 0 or more`);
+  const now = (): number => time.clock.monotonicMs();
+  const endMs = now() + ms;
+  const runUntil = async (untilMs: number): Promise<void> => {
+    while (now() < untilMs) await time.step(untilMs - now());
+  };
+  await runUntil(Math.min(endMs, now() + unskippedMs));
+  for (let stopCount = 0; now() < endMs - unskippedMs; stopCount++) {
+    const idleMs = stopCount < stopsMax ? await fireDueTimers(time, hosts) : endMs;
+    const skippedMs = Math.max(0, Math.min(idleMs, endMs - unskippedMs - now()));
+    for (const host of hosts()) excuseLateness(host, skippedMs);
+    time.skip(skippedMs);
+  }
+  await runUntil(endMs);
+  await fireDueTimers(time, hosts);
+}
+
+/** @returns the milliseconds until the next timer is due; infinite if there is none to stop for */
+async function fireDueTimers(time: PacedTime, hosts: () => readonly Host[]): Promise<number> {
+  for (let waitedMs = 0; waitedMs < unskippedMs; waitedMs += await time.step()) {
+    const idleMs = (await firstDueMs(hosts())) - time.clock.wallMs();
+    if (idleMs > 0) return idleMs;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+async function firstDueMs(hosts: readonly Host[]): Promise<number> {
+  let firstMs = Number.POSITIVE_INFINITY;
+  for (const { replicas } of hosts) {
+    for (const { raft, machine, stopped } of replicas.partitions.values()) {
+      if (raft.role !== Role.leader || stopped !== undefined) continue;
+      firstMs = Math.min(firstMs, (await machine?.agenda?.())?.dueMs ?? firstMs);
+    }
+  }
+  return firstMs;
+}

@@ -1,0 +1,103 @@
+// What `checkMachine` does for services only: it fires their timers, and finds commands that change
+// a state in memory before they fail.
+
+import { isDeepStrictEqual } from 'node:util';
+import { must } from '../../../base/assert.ts';
+import { encode } from '../../../base/codec.ts';
+import { serviceStepCodec, serviceStepType } from '../../../ports/service-steps.ts';
+import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import { timestampAt } from '../../../time/timestamp.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import { defineMachine } from '../../../typed/machine.ts';
+import { Refused } from '../../../typed/service/context.ts';
+import { callType } from '../../../typed/service/formats.ts';
+import type { Operation } from '../../../typed/service/operations.ts';
+import { storageOf } from '../../../typed/service/store.ts';
+import { placeOf, shown } from '../../determinism/differences.ts';
+
+/** Entries that fire timers. A timer that sets itself again would never end. */
+export const firingsMax = 100;
+/** Failures of each command before which the state is copied. */
+const copiesMax = 50;
+
+/** The entries of the commands, and after them those that fire the timers, each at its time. */
+export async function withFirings(
+  machine: StateMachine,
+  commands: readonly CommittedEntry[],
+): Promise<readonly CommittedEntry[]> {
+  if (commands[0]?.type !== callType) return commands;
+  const entries = [...commands];
+  const data = encode(serviceStepCodec, { kind: 'fire' });
+  await machine.apply(commands);
+  while (entries.length < commands.length + firingsMax) {
+    const dueMs = (await machine.agenda?.())?.dueMs;
+    if (dueMs === undefined) break;
+    const last = must(entries.at(-1), 'a check has commands');
+    const timestamp = dueMs === 0 ? last.timestamp + 1 : timestampAt(dueMs);
+    const entry = { ...last, index: last.index + 1, timestamp, type: serviceStepType, data };
+    entries.push(entry);
+    await machine.apply([entry]);
+  }
+  return entries;
+}
+
+/**
+ * A first replica finds the runs of commands that fail, so that a second one need not copy its
+ * state before every run.
+ *
+ * @returns the mistake of the first command that changes the state and then refuses or throws
+ */
+export async function findLateRefusal(
+  definition: AnyDefinition,
+  entries: () => readonly CommittedEntry[],
+): Promise<string | undefined> {
+  if (definition.commands === undefined || storageOf(definition) !== undefined) return undefined;
+  const failedRuns = new Map<string, number[]>();
+  await applyWatched(definition, entries(), ({ name, number }) => () => {
+    const numbers = failedRuns.get(name) ?? [];
+    if (numbers.length < copiesMax) failedRuns.set(name, [...numbers, number]);
+  });
+  let mistake: string | undefined;
+  await applyWatched(definition, entries(), ({ name, number, state, input }) => {
+    if (!failedRuns.get(name)?.includes(number)) return undefined;
+    const [before, given] = [structuredClone(state), shown(input)];
+    return (thrown) => {
+      const after = structuredClone(state);
+      if (isDeepStrictEqual(before, after)) return;
+      const how = thrown instanceof Refused ? 'refuses' : 'throws for';
+      mistake ??= `the command "${name}" changes the state ${placeOf([before, after])}, and then ${how} ${given}\n  A change of a state in memory is not undone. Make all checks before the first change.`;
+    };
+  });
+  return mistake;
+}
+
+interface Run {
+  readonly name: string;
+  /** Counts the runs of all commands. */
+  readonly number: number;
+  readonly state: unknown;
+  readonly input: unknown;
+}
+
+/** @param before is called before each run; its result is called if the run throws */
+async function applyWatched(
+  definition: AnyDefinition,
+  entries: readonly CommittedEntry[],
+  before: (run: Run) => ((thrown: unknown) => void) | undefined,
+): Promise<void> {
+  let count = 0;
+  const commands = Object.entries<Operation>(definition.commands ?? {}).map(([name, command]) => {
+    const watched: Operation = (state, input, context) => {
+      const onThrown = before({ name, number: count++, state, input });
+      try {
+        return command(state, input, context);
+      } catch (thrown) {
+        onThrown?.(thrown);
+        throw thrown;
+      }
+    };
+    return [name, Object.assign(watched, command)];
+  });
+  const machine = defineMachine({ ...definition, commands: Object.fromEntries(commands) } as never);
+  await machine(1).apply(entries);
+}
