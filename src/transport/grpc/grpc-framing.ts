@@ -23,6 +23,7 @@ import {
   type ServerAnswer,
   serverProof,
 } from '../security/secret-proof.ts';
+import type { ReadBuffer } from './read-buffer.ts';
 
 export const streamPath = '/kommander.v1.Raft/Stream';
 export const grpcContentType = 'application/grpc+proto';
@@ -33,6 +34,11 @@ export const prefixBytes = 5;
  * as they arrive.
  */
 const partialBytesMin = 1_114_112;
+/**
+ * Read buffers are freed only for messages of this size. Once any buffer of a process was freed, V8
+ * checks for that at every access to a typed array.
+ */
+const freeingBytesMin = 262_144;
 /** Characters of a cluster id in a handshake. */
 const clusterIdCharsMax = 256;
 
@@ -62,6 +68,7 @@ function writePrefix(target: Uint8Array, messageBytes: number): void {
 export class MessageSplitter {
   readonly #messageBytesMax: number;
   readonly #onMessage: (message: Uint8Array) => void;
+  readonly #read: ReadBuffer | undefined;
   readonly #prefix: Uint8Array = new Uint8Array(prefixBytes);
   #prefixLength = 0;
   /** Buffer of an incomplete message, the bytes that have arrived, and the message's length. */
@@ -70,8 +77,16 @@ export class MessageSplitter {
   #messageLength = 0;
   #isStopped = false;
 
-  /** @param onMessage gets views of bytes that never change afterwards */
-  constructor(messageBytesMax: number, onMessage: (message: Uint8Array) => void) {
+  /**
+   * @param onMessage gets views of bytes that never change afterwards
+   * @param read frees the chunks of large messages; the caller must not keep chunks then
+   */
+  constructor(
+    messageBytesMax: number,
+    onMessage: (message: Uint8Array) => void,
+    read?: ReadBuffer,
+  ) {
+    this.#read = read;
     this.#messageBytesMax = messageBytesMax;
     this.#onMessage = onMessage;
   }
@@ -88,6 +103,7 @@ export class MessageSplitter {
    * @throws MALFORMED_MESSAGE a message is compressed, or too large
    */
   push(chunk: Uint8Array): void {
+    this.#read?.note(chunk, this.#partial !== undefined && this.#messageLength >= freeingBytesMin);
     let at = 0;
     while (at < chunk.byteLength && !this.#isStopped) {
       if (this.#partial !== undefined) at = this.#fill(chunk, at);
@@ -120,6 +136,7 @@ export class MessageSplitter {
   #begin(chunk: Uint8Array, length: number, at: number): number {
     const end = at + length;
     if (end <= chunk.byteLength) {
+      this.#read?.keep();
       this.#onMessage(chunk.subarray(at, end));
       return end;
     }

@@ -32,6 +32,7 @@ import {
   readProof,
   refusedEvent,
 } from './grpc-framing.ts';
+import { ReadBuffer } from './read-buffer.ts';
 
 /** Bytes of a frame with a proof and nothing else. */
 const proofMessageBytesMax = 64;
@@ -167,10 +168,11 @@ function accept(call: Call, handshake: Handshake): void {
   const checker = proven && new FrameChecker(frameKey(proven.secret, proven.transcript));
   const messageBytesMax =
     settings.frameBytesMax + (checker === undefined ? 0 : signatureFieldBytes);
-  const splitter = new MessageSplitter(messageBytesMax, (message) => {
+  const deliver = (message: Uint8Array): void => {
     const frame = checker === undefined ? message : checker.check(message);
     gate.deliver(handshake, gate.decoder.decode(frame), message.byteLength);
-  });
+  };
+  const splitter = new MessageSplitter(messageBytesMax, deliver, new ReadBuffer());
   const lane: InboundLane = {
     handshake,
     session: sessionOf(stream),
