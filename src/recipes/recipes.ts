@@ -26,6 +26,7 @@ import { expireLeases, leaseOperations } from './lease-table.ts';
 import { type Lock, lockOf, lockOperations } from './lock.ts';
 import { mapOf, mapOperations, type ReplicatedMap } from './map.ts';
 import { type Call, runnerOf } from './operation.ts';
+import { idOf, partitionOf } from './partition.ts';
 import { type Queue, queueOf, queueOperations } from './queue.ts';
 import { type Sequence, sequenceOf, sequenceOperations } from './sequence.ts';
 import { emptyState, type State, type StoredLease } from './state.ts';
@@ -88,7 +89,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
     const message = `option ${option} is unknown; the options are partitionId, clock`;
     throw new KommanderError(message, { code: 'INVALID_OPTION', details: { option } });
   }
-  const partition = partitionOf(node, partitionId);
+  const partition = partitionOf(node, recipeMachine, partitionId);
   const closing = new AbortController();
   const context: Context = {
     node,
@@ -131,27 +132,6 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
     close,
     [Symbol.asyncDispose]: close,
   };
-}
-
-function partitionOf(node: KommanderNode, partitionId?: PartitionId): Context['partition'] {
-  if (partitionId !== undefined) return node.partition(partitionId, recipeMachine);
-  try {
-    return node.partition(recipeMachine);
-  } catch (error) {
-    // The option `stateMachine` may give the recipes to several partitions.
-    if (!isKommanderError(error) || !node.partitionIds().includes(1)) throw error;
-    return node.partition(1, recipeMachine);
-  }
-}
-
-/** Undefined until the partition exists. */
-function idOf({ partition }: Context): PartitionId | undefined {
-  try {
-    return partition.partitionId;
-  } catch (error) {
-    if (isKommanderError(error, 'NO_LEADER')) return undefined;
-    throw error;
-  }
 }
 
 const lastStates: ReadonlySet<string> = new Set(['closing', 'closed', 'failed', 'removed']);

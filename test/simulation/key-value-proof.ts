@@ -29,7 +29,7 @@ export function keyValueProof(
   profile: ProfileName,
   over: Partial<KeyValueSimulation> = {},
 ): KeyValueSimulation {
-  if (profile === 'ranges' || profile === 'elastic')
+  if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
   const random = streamOf(seed, 'proof');
@@ -107,7 +107,7 @@ function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {
   const keyRouting = oneOf(random, keyRoutings);
   return {
     seed,
-    nodes: oneOf(random, profile === 'elastic' ? [4, 5, 6] : [3, 4, 5]),
+    nodes: oneOf(random, profile === 'elastic' || profile === 'named' ? [4, 5, 6] : [3, 4, 5]),
     partitions: oneOf(random, [1, 2, 3]),
     clients: oneOf(random, [1, 4, 8]),
     faults: profile,

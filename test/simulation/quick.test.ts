@@ -17,6 +17,7 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
   fleet: seedsOf(0, 100),
   ranges: seedsOf(0, 100),
   elastic: seedsOf(0, 100),
+  named: seedsOf(0, 100),
   idle: seedsOf(0, 100),
   images: seedsOf(0, 100),
 };

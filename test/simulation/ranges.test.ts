@@ -35,6 +35,9 @@ test('partitions are split, merged and moved among faults, and every write stays
 test('nodes join while partitions are split', () =>
   reach('elastic', ['splitDone', 'learnerPromoted']));
 
+test('named machines get their partitions among faults, and keep their keys apart', () =>
+  reach('named', ['splitDone']));
+
 test('partitions fall asleep and wake up among faults', () =>
   reach('idle', ['replicaWoken', 'crashAsleep']));
 

@@ -8,7 +8,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { Host } from '../../node/host.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import type { NodeOptions } from '../../node/shared/api/options.ts';
+import type { MachineFactory, NodeOptions } from '../../node/shared/api/options.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -25,6 +25,7 @@ import type { ProcessClock } from './platform/process-clock.ts';
 import { type DurableView, newDurableView } from './records/durable-view.ts';
 import type { EventLog } from './records/event-log.ts';
 import type { Fleet } from './records/fleet.ts';
+import type { MachineName } from './records/names.ts';
 import type { Ranges } from './records/ranges.ts';
 import type { ReplicaWatch, Safety } from './records/safety.ts';
 import type { Trial, TrialView } from './records/trial.ts';
@@ -85,6 +86,10 @@ export interface Life {
   readonly number: number;
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
+  /** The option `machines`, in a run with names. */
+  named?: Readonly<Record<MachineName, MachineFactory>>;
+  /** Which of them has made the machine of each partition. */
+  readonly machineNames: Map<PartitionId, MachineName>;
   /** Partitions without a machine. */
   readonly logs: Map<PartitionId, WatchedLog>;
   /** Partitions whose machine's store failed. */

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isMember } from '../../../raft/membership.ts';
+import { ownerOfHash } from '../records/names.ts';
 import {
   type Life,
   leaderOf,
@@ -19,7 +20,9 @@ import { countsIn } from './tally.ts';
 
 /** Describes the first thing that has not settled yet. Called once every partition has a leader. */
 export function rangesUnrest(world: World): Unrest | undefined {
-  const { map, callCount } = rangesOf(world);
+  const { map, names, callCount } = rangesOf(world);
+  if (names !== undefined && !(map.machines.includes('even') && map.machines.includes('odd')))
+    return { partitionId: 0, what: 'a machine has no partitions' };
   for (const { kind, sourceId, targetId, phase } of map.changes)
     return { partitionId: targetId, what: `the ${kind} of ${sourceId} is ${phase}` };
   if (callCount > 0) return { partitionId: 0, what: 'a change of the partitions has no answer' };
@@ -44,7 +47,9 @@ function replicaUnrest(world: World, life: Life, partitionId: PartitionId): stri
     return 'keeps a partition that has left the map';
   if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {
     const range = map.entries.get(partitionId)?.range;
-    const wanted = countsIn(keylessCounts.get(partitionId) ?? counts, range);
+    const wanted = countsIn(keylessCounts.get(partitionId) ?? counts).filter(
+      ({ hash }) => range === undefined || ownerOfHash(rangesOf(world), hash) === partitionId,
+    );
     if (isDeepStrictEqual(found, wanted)) return undefined;
     return `has the writes ${JSON.stringify(found)} instead of ${JSON.stringify(wanted)}`;
   }

@@ -2,13 +2,18 @@
 // that follows its keys through every split and merge.
 
 import { isDeepStrictEqual } from 'node:util';
-import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';
-import { changeAt, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
+import {
+  brokenRangeRuleOf,
+  changeAt,
+  isRetired,
+  type PartitionMap,
+} from '../../../cluster/partition-map.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { nameOfHash, ownerOfHash } from '../records/names.ts';
 import { ViolationError } from '../records/violation.ts';
 import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
 import type { Count } from './tally.ts';
@@ -26,7 +31,7 @@ export function checkMaps(world: World, life: Life): void {
     checkedMaps.add(map);
     const known = ranges.maps.get(map.version) ?? map;
     ranges.maps.set(map.version, known);
-    const broken = isDeepStrictEqual(known, map) ? brokenRuleOf(map.ranges) : 'all nodes agree';
+    const broken = isDeepStrictEqual(known, map) ? brokenRangeRuleOf(map) : 'all nodes agree';
     if (broken !== undefined)
       world.violation ??= new ViolationError(
         'Every key has exactly one owner at every version of the map, the same on all nodes',
@@ -47,8 +52,9 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
     ({ kind, sourceId, targetId, phase }) => `${kind} ${sourceId} to ${targetId} ${phase}`,
   );
   world.log.note('map', { nodeId: life.seat.nodeId }, { version: map.version, owners, changes });
-  for (const { partitionId, origin } of map.entries.values()) {
-    if (origin.kind !== 'created' || former.entries.has(partitionId)) continue;
+  for (const { partitionId, origin, range } of map.entries.values()) {
+    if (origin.kind !== 'created' || range !== undefined || former.entries.has(partitionId))
+      continue;
     ranges.keylessCounts.set(partitionId, new Map());
     coverage.partitionCreated += 1;
   }
@@ -79,6 +85,13 @@ export function checkCounted(
 ): void {
   const { partitionId, index } = entry;
   const ranges = rangesOf(world);
+  const name = life.machineNames.get(partitionId);
+  if (ranges.names && !ranges.keylessCounts.has(partitionId) && name !== nameOfHash(hash))
+    world.violation ??= new ViolationError(
+      'An entry is applied by the machine of its key',
+      `${life.seat.nodeId} gave entry ${index}, of hash ${hash}, to the machine ${name}`,
+      partitionId,
+    );
   let ordinal = ranges.ordinals.get(`${partitionId} ${index}`);
   if (ordinal === undefined) {
     const counts = ranges.keylessCounts.get(partitionId) ?? ranges.counts;
@@ -103,7 +116,7 @@ function checkOwner(
   hash: number,
 ): void {
   const { map } = rangesOf(world);
-  const ownerId = partitionOfHash(map.ranges, hash);
+  const ownerId = ownerOfHash(rangesOf(world), hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
   const applied = host?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
   if (ownerId === partitionId && applied === version) return;

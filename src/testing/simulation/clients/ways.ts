@@ -5,15 +5,16 @@ import { must } from '../../../base/assert.ts';
 import { decode, encode, whole } from '../../../base/codec.ts';
 import type { Random } from '../../../base/random.ts';
 import { sleep } from '../../../base/sleep.ts';
-import { hashOfKey, partitionOfKey } from '../../../cluster/hash-ranges.ts';
+import { hashOfKey } from '../../../cluster/hash-ranges.ts';
 import { hasReplica } from '../../../node/replica/state/partition.ts';
 import type { ReadOptions, WaitOptions } from '../../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
-import type { RoutedCommit } from '../../../node/shared/api/routing.ts';
+import type { Route, RoutedCommit } from '../../../node/shared/api/routing.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, type SimulatedAddress } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';
+import { type MachineName, nameOfHash, ownerOfHash } from '../records/names.ts';
 import { keylessIds } from '../records/ranges.ts';
 import { type Life, rangesOf, type World } from '../world.ts';
 
@@ -30,6 +31,8 @@ export interface Way {
   readonly object: string;
   /** How long the reader of a route takes. The range may change meanwhile. */
   readonly readerMs?: number;
+  /** The machine of the key, if the run has names. */
+  readonly name?: MachineName;
 }
 
 interface Visit<Options> {
@@ -47,7 +50,7 @@ export function ownerOf(
   { ranges }: World,
   { partitionId, key = '' }: SimulatedAddress,
 ): PartitionId {
-  return ranges ? partitionOfKey(ranges.map.ranges, key, ranges.map.keyRouting) : partitionId;
+  return (ranges && ownerOfHash(ranges, hashOfKey(key, ranges.map.keyRouting))) ?? partitionId;
 }
 
 export function drawWay(world: World, random: Random, address: SimulatedAddress): Way {
@@ -57,10 +60,11 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
   const partitionId = keylessId ?? ownerOf(world, address);
   if (ranges === undefined || keylessId !== undefined)
     return { kind: 'id', partitionId, key, object: `partition ${partitionId}` };
-  const kind = oneOf(random, ['partitionOf', 'guess', 'route', 'query', 'query'] as const);
+  const drawn = oneOf(random, ['partitionOf', 'guess', 'route', 'query', 'query'] as const);
   const readerMs = oneOf(random, [0, 1, 8]) * (world.settings.nodeSettings.tickMs ?? 0);
-  const object = `hash ${hashOfKey(key, ranges.map.keyRouting)}`;
-  return { kind, partitionId, key, readerMs, object };
+  const hash = hashOfKey(key, ranges.map.keyRouting);
+  const kind = ownerOfHash(ranges, hash) === undefined ? 'route' : drawn;
+  return { kind, partitionId, key, readerMs, object: `hash ${hash}`, name: nameOfHash(hash) };
 }
 
 export async function writeBy(
@@ -72,8 +76,8 @@ export async function writeBy(
   for (const { type, data } of [given].flat())
     ranges?.hashes.set(contentOf(type, data), hashOfKey(way.key, ranges.map.keyRouting));
   if (way.kind === 'route' || way.kind === 'query') {
-    const route = node.route(way.key);
-    const firstId = route.partitionId;
+    const route = routeOf(way, node, life);
+    const firstId = life.named === undefined ? route.partitionId : way.partitionId;
     const commit = await ('type' in given
       ? route.replicate(given.type, given.data, options)
       : route.replicate(given, options));
@@ -81,7 +85,7 @@ export async function writeBy(
     if (lacksReplica(life, commit.partitionId)) coverage.writeWithoutReplica += 1;
     return commit;
   }
-  const { partitionId, ...named } = addressOf(way, node);
+  const { partitionId, ...named } = addressOf(way, node, life);
   const commit = await ('type' in given
     ? node.replicate(partitionId, given.type, given.data, { ...options, ...named })
     : node.replicate(partitionId, given, { ...options, ...named }));
@@ -106,24 +110,29 @@ export async function readBy(
   if (way.kind === 'query') {
     const { queries, answers } = rangesOf(world);
     const request = encode(whole, queries.push(look) - 1);
-    const { partitionId, answer } = await node.route(way.key).query(request, options);
+    const { partitionId, answer } = await routeOf(way, node, life).query(request, options);
     if (lacksReplica(life, partitionId)) world.coverage.queryWithoutReplica += 1;
     return { partitionId, output: answers[decode(whole, answer)] };
   }
   if (way.kind === 'route') {
-    return node.route(way.key).read(async (partitionId) => {
+    return routeOf(way, node, life).read(async (partitionId) => {
       await sleep(life.clock, way.readerMs ?? 0);
       return readHere(partitionId);
     }, options);
   }
-  const { partitionId, ...named } = addressOf(way, node);
+  const { partitionId, ...named } = addressOf(way, node, life);
   await node.read(partitionId, { ...options, ...named });
   return readHere(partitionId);
 }
 
-function addressOf({ kind, partitionId, key }: Way, node: KommanderNode): SimulatedAddress {
+function routeOf({ key, name }: Way, node: KommanderNode, { named }: Life): Route {
+  return named && name ? node.route(key, named[name]) : node.route(key);
+}
+
+function addressOf(way: Way, node: KommanderNode, life: Life): SimulatedAddress {
+  const { kind, partitionId, key } = way;
   if (kind === 'guess') return { partitionId, key };
-  return { partitionId: kind === 'id' ? partitionId : node.partitionOf(key) };
+  return { partitionId: kind === 'id' ? partitionId : routeOf(way, node, life).partitionId };
 }
 
 function lacksReplica({ host }: Life, partitionId: PartitionId): boolean {

@@ -2,7 +2,7 @@
 // newest map. The call is not repeated, because the cluster must finish a begun change by itself.
 
 import type { Random } from '../../../base/random.ts';
-import type { HashRange } from '../../../cluster/hash-ranges.ts';
+import { type HashRange, plainHashes } from '../../../cluster/hash-ranges.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WaitOptions } from '../../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
@@ -18,9 +18,13 @@ const keylessMax = 2;
 
 export function splitRange(world: World, random: Random): void {
   const ranges = changingRanges(world);
-  if (ranges.length >= Math.max(rangesMax, world.settings.partitions + 1))
+  if (
+    ranges.length >=
+    Math.max(rangesMax, (rangesOf(world).names ? 2 : 1) * world.settings.partitions + 1)
+  )
     return mergeRanges(world, random);
-  const { partitionId, fromHash, endHash } = oneOf(random, ranges);
+  const { partitionId, ...range } = oneOf(random, ranges);
+  const { fromHash, endHash } = plainHashes(range);
   const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
   const where = random.below(2) === 0 ? { at } : {};
   order(world, random, `split ${partitionId}`, (node, limits) =>

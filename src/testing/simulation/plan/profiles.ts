@@ -21,6 +21,8 @@ export interface FaultProfile {
   readonly snapshotPadding: readonly number[];
   /** Clocks are 5 % off, the most that leases allow, and each process draws its `tickMs`. */
   readonly hasUnevenClocks?: boolean;
+  /** The keys are divided between two named machines. Needs faults that change partitions. */
+  readonly hasNames?: boolean;
   /** States that a long run of this profile must reach. */
   readonly promises: readonly CoverageState[];
 }
@@ -160,6 +162,7 @@ export type ProfileName =
   | 'fleet'
   | 'ranges'
   | 'elastic'
+  | 'named'
   | 'everything'
   | 'idle'
   | 'leases'
@@ -370,6 +373,22 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'replicaBalanced',
       'replicaReleased',
     ],
+  }),
+  /** As `elastic`, with two machines by name, whose partitions come to exist among the faults. */
+  named: profile({
+    weights: {
+      ...fleetWeights,
+      splitRange: 40,
+      mergeRanges: 40,
+      createOrRemove: 5,
+      place: 10,
+      ambush: 40,
+      stall: 15,
+    },
+    offPercent: 15,
+    gapMs: [80, 200, 400],
+    hasNames: true,
+    promises: ['joinedAsVoter', 'splitDone', 'mergeDone', 'replicaBalanced', 'splitAtRestart'],
   }),
   /** As `elastic`, and with trials, in which progress is judged during a fault. */
   everything: profile({

@@ -26,7 +26,7 @@ import { ViolationError } from '../records/violation.ts';
 import { type Life, openLives, raftOf, type Seat, tellMoment, type World } from '../world.ts';
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
-import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
+import { logListeners, machineOptions, noteJump, noteMembers } from './machines.ts';
 
 /** Begins a process on a seat that has none. */
 export function beginLife(world: World, seat: Seat): void {
@@ -44,6 +44,7 @@ export function beginLife(world: World, seat: Seat): void {
     number: seat.livesCount,
     clock,
     machines: new Map(),
+    machineNames: new Map(),
     logs: new Map(),
     failedMachines: new Set(),
     watches: new Map(),
@@ -91,7 +92,7 @@ async function openLife(world: World, life: Life): Promise<void> {
       transport: world.network.transport(nodeId, clock),
       ...(world.settings.machines === 'none'
         ? { listeners: logListeners(world, life) }
-        : { stateMachine: (partitionId) => machineOf(world, life, partitionId) }),
+        : machineOptions(world, life)),
       clock,
       seed: streamOf(world.settings.seed, `node ${nodeId} ${life.number}`).below(0x7fff_ffff),
       logger: (event) => observed(world, life, event),

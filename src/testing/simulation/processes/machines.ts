@@ -4,6 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { NodeListeners } from '../../../node/shared/api/node.ts';
+import type { MachineFactory, NodeOptions } from '../../../node/shared/api/options.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
@@ -14,14 +15,32 @@ import { oneOf, streamOf } from '../plan/options.ts';
 import type { MachineWork } from '../platform/machine-on-disk.ts';
 import { type MachineStore, newMachineStore } from '../platform/machine-store.ts';
 import { lastPlace } from '../records/applied-order.ts';
+import type { MachineName } from '../records/names.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import { watchedLog } from '../records/watched-log.ts';
 import { type MachineFate, watchedMachine } from '../records/watched-machine.ts';
 import { isFixed, type Life, type World } from '../world.ts';
 
-/** The machine of a partition in a new process. */
-export function machineOf(world: World, life: Life, partitionId: PartitionId): StateMachine {
+/** The options that give a new process its machines. */
+export function machineOptions(
+  world: World,
+  life: Life,
+): Pick<NodeOptions, 'stateMachine' | 'machines'> {
+  const factoryOf =
+    (name: MachineName): MachineFactory =>
+    (partitionId) => {
+      life.machineNames.set(partitionId, name);
+      return machineOf(world, life, partitionId);
+    };
+  const [even, odd] = [factoryOf('even'), factoryOf('odd')];
+  const names = world.ranges?.names;
+  if (names === undefined) return { stateMachine: even };
+  life.named = { even, odd };
+  return { machines: life.named, ...(names.hasStateMachine && { stateMachine: even }) };
+}
+
+function machineOf(world: World, life: Life, partitionId: PartitionId): StateMachine {
   const { settings, coverage, invariant } = world;
   const { nodeId } = life.seat;
   const of = `${nodeId} ${life.number} ${partitionId}`;

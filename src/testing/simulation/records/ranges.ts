@@ -6,6 +6,7 @@ import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/
 import type { KeyRange, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
+import type { Names } from './names.ts';
 
 /** How many writes each hash has had. */
 export type Counts = Map<number, number>;
@@ -21,6 +22,8 @@ export interface Tally extends StateMachine {
 export interface Ranges {
   /** The newest map that any node has had. */
   map: PartitionMap;
+  /** Undefined if the nodes have only the option `stateMachine`. */
+  readonly names: Names | undefined;
   /** By version. */
   readonly maps: Map<number, PartitionMap>;
   /** All splits and merges that have begun, by ascending version. */
@@ -54,6 +57,9 @@ export function newRanges(settings: SimulationSettings): Ranges {
   const mayBePlaced = (profile.weights.place ?? 0) > 0 && partitions <= placedPartitionsMax;
   return {
     map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
+    names: profile.hasNames
+      ? { hasStateMachine: streamOf(seed, 'names').below(2) === 0 }
+      : undefined,
     maps: new Map(),
     changes: new Map(),
     votersMin: oneOf(streamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),

@@ -75,6 +75,9 @@ function checkLife(world: World, life: Life): void {
       checkSourceKept(world, life, partition);
       checkSplitKept(world, life, partition);
     }
+    // The partitions of `stateMachine` do not run on nodes that have only named machines.
+    if (stopped?.code === 'UNKNOWN_PARTITION' && world.ranges?.names?.hasStateMachine === false)
+      continue;
     if (stopped !== undefined) {
       noteStopped(world, life, id, stopped);
       return;
