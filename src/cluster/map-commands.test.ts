@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { decode, encode } from '../base/codec.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
-import { brokenRuleOf, evenRanges } from './hash-ranges.ts';
+import { brokenRuleOf, evenRanges, spaceCountMax } from './hash-ranges.ts';
 import { type MapCommand, nextMap } from './map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from './map-format.ts';
 import { anywhere, firstMap, mapLimits, type PartitionMap } from './partition-map.ts';
@@ -150,4 +150,42 @@ test('maps, commands and steps keep their bytes for ever', () => {
     ],
   ];
   for (const [bytes, expected] of golden) assert.equal(hex(bytes), expected.replace(/\s/g, ''));
+});
+
+const add = (name: string, partitionCount = 1, dropsUnnamed = false): MapCommand => ({
+  kind: 'addMachine',
+  name,
+  partitionCount,
+  replicas: [{ voters: [1], learners: [] }],
+  dropsUnnamed,
+});
+
+test('a name gets its partitions once, and a named space 0 is never dropped', () => {
+  const map = after(system.map, { kind: 'nameMachine', name: 'shop' }, add('shows', 2, true));
+  assert.deepEqual(map.machines, ['shop', 'shows']);
+  assert.deepEqual([...map.entries.keys()], [1, 2, 3, 4, 5]);
+  assert.equal(after(map, add('shows', 9), add('shop'), { kind: 'nameMachine', name: 'x' }), map);
+  assert.throws(() => after(map, merge(3, 4)), { code: 'PARTITION_REFUSED' });
+  const removal: MapCommand = { kind: 'removeMachine', name: 'shows' };
+  assert.throws(() => after(map, split(4), removal), { code: 'PARTITION_BUSY' });
+  assert.deepEqual(after(map, removal, add('shows')).machines, ['shop', undefined, 'shows']);
+});
+
+test('names are refused beyond the limits of spaces and of partitions', () => {
+  const full = { ...system.map, machines: Array<undefined>(spaceCountMax).fill(undefined) };
+  assert.throws(() => after(full, add('x')), { message: /1024 machines, the maximum/ });
+  assert.throws(() => after(system.map, add('x', 65_533)), { message: /65532 are left/ });
+});
+
+test('a map with names has these bytes', () => {
+  const map = after(system.map, add('m', 1, true));
+  const bytes = encode(mapCodec, map);
+  assert.deepEqual(decode(mapCodec, bytes), map);
+  assert.deepEqual(
+    [...bytes],
+    [
+      ...[2, 1, 0, 5, 1, 4, 1, 128, 128, 128, 128, 16, 128, 128, 128, 128, 32, 0],
+      ...[1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1, 1, 109],
+    ],
+  );
 });

@@ -6,7 +6,7 @@ import { decode } from '../base/codec.ts';
 import { harmless } from '../base/shown-json.ts';
 import { plainHashes } from '../cluster/hash-ranges.ts';
 import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
-import { partitionIdsOf } from '../cluster/partition-map.ts';
+import { type PartitionMap, partitionIdsOf, partitionsOfSpace } from '../cluster/partition-map.ts';
 import { baseDescriptor } from '../node/replica/snapshots/stored.ts';
 import { firstRangeState } from '../node/replica/state/ranges.ts';
 import {
@@ -53,6 +53,8 @@ export interface NodeFacts {
   readonly partitionCount: number;
   /** The partitions of the newest map that the node knew, including partition 0. */
   readonly partitionIds: readonly PartitionId[];
+  /** The partitions of each name of the option `machines`; absent if the map has no names. */
+  readonly machines?: Readonly<Record<string, readonly PartitionId[]>>;
   /** Other ids below this one were removed or merged. */
   readonly nextPartitionId: PartitionId;
 }
@@ -122,7 +124,14 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
     partitionCount: map?.entries.size ?? 0,
     partitionIds: map === undefined ? [] : partitionIdsOf(map),
     nextPartitionId: map?.nextPartitionId ?? 0,
+    ...(map?.machines.some(Boolean) && { machines: partitionsByName(map) }),
   };
+}
+
+function partitionsByName(map: PartitionMap): Record<string, PartitionId[]> {
+  return Object.fromEntries(
+    map.machines.flatMap((name, space) => (name ? [[name, partitionsOfSpace(map, space)]] : [])),
+  );
 }
 
 /**

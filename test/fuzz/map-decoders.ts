@@ -5,6 +5,7 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/comparison/comparing.ts';
 import { sampleTopic } from '../../src/node/replica/comparison/sampling.ts';
@@ -15,6 +16,7 @@ import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
 import { stateTopic } from '../../src/node/services/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/services/diagnosis/topics.ts';
+import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import { requestCodec } from '../../src/server/store/requests.ts';
 import { pageCodec, watchQueryCodec } from '../../src/server/store/watch-queries.ts';
 import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
@@ -47,6 +49,21 @@ const commands: readonly MapCommand[] = [
   { kind: 'sites', sites: [{ nodeId: 'a', zone: 'eu-1', labels: ['ssd'] }] },
 ];
 const map = commands.reduce((present, command) => nextMap(present, command, system), system.map);
+const machineCommands: readonly MapCommand[] = [
+  { kind: 'nameMachine', name: 'shop' },
+  {
+    kind: 'addMachine',
+    name: 'shows',
+    partitionCount: 2,
+    replicas: [replicas],
+    dropsUnnamed: true,
+  },
+  { kind: 'removeMachine', name: 'shop' },
+];
+const namedMap = machineCommands.reduce(
+  (present, each) => nextMap(present, each, system),
+  system.map,
+);
 const data = Uint8Array.of(1, 2, 3);
 
 const sampleVerdict = {
@@ -58,7 +75,11 @@ const sampleVerdict = {
 };
 
 export const mapDecoders: readonly Decoder[] = [
-  described('partition-map', mapCodec, [system.map, map]),
+  described('partition-map', mapCodec, [system.map, map, namedMap]),
+  described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
+  described('given-machines', machinesTopic.response, [
+    { names: ['shop'], hasStateMachine: true, firstName: 'shop', partitions: 4 },
+  ]),
   described('key-value-request', requestCodec, [
     { kind: 'value', key: 'a/b' },
     { kind: 'keys', prefix: 'a', after: 'a/b', before: undefined, limit: 9 },
@@ -105,7 +126,7 @@ export const mapDecoders: readonly Decoder[] = [
     { limit: 'heap', limitBytes: 9, partitionIds: [1, 2] },
   ]),
   described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
-  described('map-command', mapCommandCodec, commands),
+  described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
   described(
     'range-step',
     rangeStepCodec,

@@ -18,10 +18,12 @@ import {
   openNode,
   systemClock,
 } from '../../src/index.ts';
+import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { restTransport } from '../../src/transport/rest.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { addToAll, countsOf, namesIn, ones } from '../support/named-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';
 import { until } from '../support/until.ts';
 import { gatedWal, gateStates } from './gated-wal.ts';
@@ -251,4 +253,33 @@ test('calls that the thread does not take are refused, and getters do not wait f
   await Promise.all(
     writes.map((write) => assert.rejects(write, { code: 'THREAD_FAILED', mayHaveCommitted: true })),
   );
+});
+
+test('named machines get their partitions, are split, and keep their states over a restart', async () => {
+  const named = () =>
+    openNode({
+      nodeId: 'a',
+      listen: '127.0.0.1:0',
+      members: ['a'],
+      worker: true,
+      wal: durableWal({ path: path.join(directory, 'named') }),
+      transport: restTransport(),
+      discovery: dynamicDiscovery(),
+      machines: { ones, recipes: recipeMachine, words },
+      partitions: 2,
+      tickMs: 20,
+      proposalTimeoutMs: 30_000,
+    });
+  const words = () => new Words();
+  {
+    await using first = await named();
+    await using recipes = openRecipes(first);
+    const writing = first.route('word', words).replicate('add', word);
+    await Promise.all([addToAll(first, ones), recipes.sequence('ids').next(), writing]);
+    await first.splitPartition(ones);
+    assert.equal(namesIn(first), 'ones ones recipes words words ones');
+  }
+  await using second = await named();
+  assert.deepEqual(await countsOf(second, ones), [1]);
+  assert.equal(await second.route('key 1', ones).read((state) => state.get('key 1')), 1);
 });

@@ -59,7 +59,7 @@ export function spaceOfName(
 ): number | undefined {
   const space = map.machines.indexOf(name);
   if (space !== -1) return space;
-  const isFirst = options.machines.get(name) === options.stateMachine;
+  const isFirst = name === nameOfMachine(options, options.stateMachine);
   return isFirst && map.ranges[0]?.fromHash === 0 ? 0 : undefined;
 }
 

@@ -1,7 +1,7 @@
 // Says what a recovery keeps and what it may lose; pure. It calls a partition complete only where
 // Raft proves that.
 
-import type { Hashes } from '../../cluster/hash-ranges.ts';
+import { type Hashes, plainHashes, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { isBorrowed, machinePart, partOf } from '../../node/shared/formats/snapshot-descriptor.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -17,6 +17,8 @@ import { isOlderCopy, type Survivor } from './survivors.ts';
 /** What becomes of one partition. */
 export interface Prospect {
   readonly partitionId: PartitionId;
+  /** Its name in the option `machines`; absent if it has none. */
+  readonly machine?: string;
   readonly range: Hashes | undefined;
   /**
    * `complete`: it has every acknowledged write. `uncertain`: the last ones may be lost. `lost`: it
@@ -44,9 +46,11 @@ export function prospectOf(
     stage && !isRangeDoubted(history, stage) && isFinal(stage) && isElectable(survivors, stage);
   const outcome = isComplete ? 'complete' : stage ? 'uncertain' : 'lost';
   const unconfirmedCount = throughIndex - commitIndex;
+  const machine = range && history.newest.machines[spaceOfHash(range.fromHash)];
   return {
     partitionId,
-    range,
+    ...(machine !== undefined && { machine }),
+    range: range && plainHashes(range),
     outcome,
     nodeId: survivor?.nodeId,
     commitIndex,

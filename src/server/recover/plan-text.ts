@@ -36,15 +36,26 @@ function tableOf({ partitions }: Plan): string[] {
   const rows = partitions
     .toSorted((a, b) => worstFirst.indexOf(a.outcome) - worstFirst.indexOf(b.outcome))
     .slice(0, shownMax)
-    .map(({ partitionId, range, outcome, nodeId, commitIndex, unconfirmedCount, writtenAt }) => [
-      String(partitionId),
-      range === undefined ? '-' : `${range.fromHash} … ${range.endHash - 1}`,
-      outcome,
-      nodeId ?? '-',
-      String(commitIndex),
-      String(unconfirmedCount),
-      writtenAt === undefined ? '-' : formatTimestamp(writtenAt).replace(/\.\d+$/, ''),
-    ]);
+    .map(
+      ({
+        partitionId,
+        machine,
+        range,
+        outcome,
+        nodeId,
+        commitIndex,
+        unconfirmedCount,
+        writtenAt,
+      }) => [
+        machine === undefined ? String(partitionId) : `${partitionId} (${machine})`,
+        range === undefined ? '-' : `${range.fromHash} … ${range.endHash - 1}`,
+        outcome,
+        nodeId ?? '-',
+        String(commitIndex),
+        String(unconfirmedCount),
+        writtenAt === undefined ? '-' : formatTimestamp(writtenAt).replace(/\.\d+$/, ''),
+      ],
+    );
   const lines = alignedLines([
     ['partition', 'hashes', 'outcome', 'from', 'committed', 'unconfirmed', 'last write'],
     ...rows,
@@ -63,13 +74,19 @@ function* verdictsOf({ partitions }: Plan): Generator<string> {
     yield `Kept: ${named(uncertain)} up to the entry under "committed".`;
     yield 'May be lost: later writes to these, even acknowledged ones, that only missing or damaged copies had.';
   }
-  if (lost)
-    yield `LOST: all data of ${named(lost)} (${shareOf(lost)} of the keys). No survivor has a copy.`;
+  if (lost) yield `LOST: all data of ${named(lost)} (${sharesOf(lost)}). No survivor has a copy.`;
   if (unconfirmed.length > 0)
     yield `May appear: the unconfirmed entries of ${named(unconfirmed)} take effect, even if their callers got an error.`;
   if (uncertain || lost) yield 'May repeat: the sequence numbers that lost writes were given.';
   else
     yield 'Every partition still has a quorum: start the survivors again instead, and replace the other nodes.';
+}
+
+function sharesOf(partitions: readonly Prospect[]): string {
+  return Array.from(
+    Map.groupBy(partitions, ({ machine }) => machine),
+    ([machine, own]) => `${shareOf(own)} of the keys${machine ? ` of ${machine}` : ''}`,
+  ).join(', ');
 }
 
 function shareOf(partitions: readonly Prospect[]): string {

@@ -9,6 +9,7 @@ import { inquiryObstacle, otherMembers, readPeerClocks, tryInquire } from '../..
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { Facts } from './facts.ts';
+import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
 import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
@@ -64,6 +65,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     ),
     partitions,
     stateSizes,
+    ...machineFacts(services),
   };
 }
 
@@ -76,5 +78,5 @@ export function ownFacts(services: Services): Facts {
     leaders,
   });
   const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
-  return { own, reports: [own], absences: new Map(), partitions };
+  return { own, reports: [own], absences: new Map(), partitions, ...machineFacts(services) };
 }

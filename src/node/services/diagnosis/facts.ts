@@ -2,6 +2,7 @@
 // functions of these facts.
 
 import { thresholds } from '../../../base/thresholds.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -23,6 +24,12 @@ export interface Facts {
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
+  readonly machines?: {
+    readonly map: PartitionMap;
+    /** The names of the asked node that have no partitions, and why its last attempt has failed. */
+    readonly unplaced: readonly string[];
+    readonly obstacle: string | undefined;
+  };
 }
 
 /** The report of the newest leader, or else of the replica that knows most. */

@@ -1,7 +1,8 @@
 // `explain`, `overview` and `report` of a node.
 
 import { invalidArgument } from '../../../base/errors.ts';
-import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
+import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import { machineField, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/index.ts';
 import { readPeerClocks } from '../../peers/index.ts';
@@ -14,7 +15,7 @@ import type {
   PartitionOverview,
   ReplicaReport,
 } from '../../shared/index.ts';
-import { badArgument, checkOpen, clusterIdOf } from '../../shared/index.ts';
+import { badArgument, checkOpen, clusterIdOf, spaceOfName } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { collectFacts, ownFacts } from './collecting.ts';
@@ -41,7 +42,15 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
       if (partitionId === undefined)
         return { nodeId, reportedBy, findings: findingsOf(facts), ...leadersOf(facts) };
       const findings = findingsAbout(facts, partitionId);
-      return { nodeId, reportedBy, findings, partition: explainPartition(facts, partitionId) };
+      return {
+        nodeId,
+        reportedBy,
+        findings,
+        partition: {
+          ...explainPartition(facts, partitionId),
+          ...machineField(services.cluster.map, partitionId),
+        },
+      };
     },
     async overview() {
       const facts = await collect();
@@ -54,6 +63,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
         nodes: nodeRows(services, facts),
         partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),
+          ...machineField(services.cluster.map, id),
           stateBytes: facts.stateSizes?.get(id),
         })),
       };
@@ -70,16 +80,18 @@ export function ownReport(services: Services): ReturnType<DiagnosisMethods['repo
 
 function askedPartition(services: Services, options: ExplainOptions): PartitionId | undefined {
   if (typeof options !== 'object' || options === null) throw badArgument('options', options);
-  const { partitionId, key } = options;
-  if (key === undefined)
+  const { partitionId, key, machine } = options;
+  if (key === undefined && machine === undefined)
     return partitionId === undefined ? undefined : partitionOf(services.replicas, partitionId).id;
-  if (partitionId === undefined)
-    return partitionOfKey(
-      services.cluster.map.ranges,
-      checkedKey(key),
-      services.cluster.map.keyRouting,
-    );
-  throw invalidArgument('key', 'name a partition or a key, not both');
+  if (partitionId !== undefined)
+    throw invalidArgument('key', 'name a partition or a key, not both');
+  const { map } = services.cluster;
+  const space = machine === undefined ? 0 : spaceOfName(services.settings, map, machine);
+  if (space === undefined) throw badArgument('machine', `"${machine}" has no partitions`);
+  if (key === undefined && partitionsOfSpace(map, space).length > 1)
+    throw badArgument('key', `"${machine}" has several partitions; give one of its keys too`);
+  const hash = key === undefined ? 0 : hashOfKey(checkedKey(key), map.keyRouting);
+  return partitionOfHash(map.ranges, space * hashEnd + hash);
 }
 
 function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {

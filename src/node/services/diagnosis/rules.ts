@@ -10,6 +10,7 @@ import { findingCauses } from '../../shared/index.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
+import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { stateFindings } from './state-rules.ts';
@@ -27,9 +28,12 @@ export function findingsOf(facts: Facts): Finding[] {
     contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);
   return ordered([
     ...roots,
-    ...partitionFindings(facts, roots),
-    ...stateFindings(facts),
-    ...reports.flatMap(stuckFindings),
+    ...[
+      ...partitionFindings(facts, roots),
+      ...stateFindings(facts),
+      ...reports.flatMap(stuckFindings),
+    ].map((finding) => withMachines(facts.machines?.map, finding)),
+    ...unplacedFindings(facts),
     ...own.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),
     ),

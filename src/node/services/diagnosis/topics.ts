@@ -161,7 +161,10 @@ export function replicaReports(
   if (!services.cluster.genesis.isComplete) return reports;
   for (const partitionId of partitionIds) {
     const partition = services.replicas.partitions.get(partitionId);
-    if (partition === undefined || !hasReplica(partition)) continue;
+    // A replica that never ran has not applied the entry that made it a member.
+    if (partition === undefined || !(hasReplica(partition) || partition.stopped)) continue;
+    // A node with named machines alone does not run the partitions of `stateMachine`.
+    if (partition.stopped?.code === 'UNKNOWN_PARTITION') continue;
     const leader = leaderNode(services.replicas, partition);
     const isCovered = leader !== undefined && leaders.includes(leader);
     if (!isCovered || isRemarkable(services, partition))

@@ -21,6 +21,7 @@ export const findingCauses = [
   'cluster-forming',
   'quorum-lost',
   'quorum-unreachable',
+  'machine-not-placed',
   // Causes of delays, then their consequences.
   'link-cut',
   'disk-slow',

@@ -33,11 +33,16 @@ export interface DiagnosisMethods {
   report(): NodeReport & { readonly findings: readonly Finding[] };
 }
 
-/** Give at most one of the two options. Without either, the whole cluster is explained. */
+/**
+ * Name a partition by its id, or by `key` and `machine`. Without any, the whole cluster is
+ * explained.
+ */
 export interface ExplainOptions {
   readonly partitionId?: PartitionId | undefined;
   /** Explains the partition that owns this key. */
   readonly key?: string | Uint8Array | undefined;
+  /** A name of the option `machines`. If the machine has one partition, no key is needed. */
+  readonly machine?: string | undefined;
 }
 
 /** One problem, however many partitions it affects. The texts are for people, and may change. */
@@ -75,6 +80,8 @@ export interface Explanation {
 
 export interface PartitionExplanation {
   readonly partitionId: PartitionId;
+  /** Its name in the option `machines`; absent if it has none. */
+  readonly machine?: string;
   /** Who leads, what writes wait for, and what keeps the log, also for a healthy partition. */
   readonly answers: { readonly leader: string; readonly writes: string; readonly log: string };
   readonly replicas: readonly ReplicaReport[];
@@ -112,6 +119,8 @@ export interface PartitionOverview
     ReplicaReport,
     'partitionId' | 'leader' | 'term' | 'voters' | 'learners' | 'commitIndex' | 'isAsleep'
   > {
+  /** Its name in the option `machines`; absent if it has none. */
+  readonly machine?: string;
   /**
    * How many committed entries the slowest replica lacks, and that replica's node. The number is
    * NaN if the leader has not reported, or that node has confirmed nothing to the leader.

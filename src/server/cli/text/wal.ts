@@ -131,7 +131,11 @@ function rangeLines({ node, states }: WalReport): string[] {
   const mapped = new Set(node.partitionIds);
   const all = [...states].sort(([one], [other]) => one - other);
   const isRetired = (id: PartitionId): boolean => id < node.nextPartitionId && !mapped.has(id);
+  const named = Object.entries(node.machines ?? {}).map(
+    ([name, ids]) => [`machine ${name}`, ids] as const,
+  );
   const kinds = {
+    ...Object.fromEntries(named),
     'removed or merged': all.flatMap(([id]) => (isRetired(id) ? id : [])),
     'moved to other nodes': all.flatMap(([id, { isReleased }]) =>
       isReleased && !isRetired(id) ? id : [],
