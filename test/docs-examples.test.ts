@@ -68,10 +68,12 @@ const examples: readonly Example[] = pages.flatMap((page) => {
     ({ text }, at): Example => ({ name: `${name}-program-${at + 1}`, language: 'ts', text }),
   );
   const others = fences
-    .filter((fence) => !isRun(fence))
+    // `npm run test:package` installs the packages that some files need, and runs those files.
+    .filter((fence) => !isRun(fence) && !fence.mark.includes('needs='))
     .map(
       ({ mark, text }, at): Example => ({
-        name: `${name}-${at + 1}`,
+        // The files of a page may import each other.
+        name: `${name}/${/^file=(\w+)/.exec(mark)?.[1] ?? at + 1}`,
         language: /^file=\S+js$/.test(mark) ? 'js' : 'ts',
         text,
       }),
@@ -91,6 +93,7 @@ test('every example of the documentation compiles', async () => {
     for (const { name, language, text } of examples) {
       // A file without imports or exports would share its names with all others.
       const file = path.join(directory, language, `${name}.${language}`);
+      await mkdir(path.dirname(file), { recursive: true });
       await writeFile(file, `${text}\nexport {};\n`);
     }
     await cp(path.join(root, 'examples'), path.join(directory, 'ts/examples'), { recursive: true });

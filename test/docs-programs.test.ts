@@ -17,6 +17,7 @@ import { singleServer } from './server/in-process.ts';
 import {
   endOf,
   fencesOf,
+  filesOf,
   guides,
   inDirectory,
   isRun,
@@ -39,8 +40,12 @@ const fragmentCounts: Readonly<Record<string, number>> = {
 };
 /** Files of the guides that a test of their own runs. */
 const filesWithTest: readonly string[] = [
+  'docs/build/testing.md file=shows.test.ts needs=vitest',
   'docs/operate/security.md file=leader.mjs',
-  'docs/start/first-service.md file=counter.ts',
+  'docs/start/first-service.md file=shows.ts',
+  'docs/start/first-service.md file=try.ts',
+  'docs/start/first-service.md file=server.ts',
+  'docs/start/first-service.md file=app.ts needs=fastify',
 ];
 
 test('every example of the guides is run', () => {
@@ -72,19 +77,16 @@ for (const guide of pages) {
 }
 
 test('the service of the first guide serves from three processes, survives a kill, and ends in order under load', async () => {
-  const [file] = fencesOf(read('docs/start/first-service.md')).filter(
-    ({ mark }) => mark === 'file=counter.ts',
-  );
-  assert.ok(file, 'the guide has the file counter.ts');
   await inDirectory(async (directory) => {
-    const text = await withFreePorts(file.text);
-    await writeFile(path.join(directory, 'counter.ts'), text);
+    for (const [name, text] of filesOf('docs/start/first-service.md'))
+      await writeFile(path.join(directory, name), await withFreePorts(text));
+    for (const free of ['3\n', '6\n']) assert.equal(await runProgram(directory, 'try.ts'), free);
     const services = new Map<string, { readonly child: ChildProcess; readonly port: number }>();
     try {
       const nodeIds = ['a', 'b', 'c'];
       for (const [at, port] of (await freePorts(nodeIds.length)).entries()) {
         const nodeId = nodeIds[at] ?? '';
-        const args = ['counter.ts', nodeId, String(port)];
+        const args = ['server.ts', nodeId, String(port)];
         const child = spawn(process.execPath, args, { cwd: directory });
         child.stdout.resume();
         child.stderr.pipe(process.stderr);
@@ -92,16 +94,17 @@ test('the service of the first guide serves from three processes, survives a kil
       }
       const ask = (nodeId: string, to: string, method = 'GET'): Promise<string> =>
         answer(`http://127.0.0.1:${services.get(nodeId)?.port}${to}`, method);
-      assert.equal(await ask('b', '/'), '0\n');
-      assert.equal(await ask('b', '/5', 'POST'), '5\n');
-      assert.equal(await ask('c', '/37', 'POST'), '42\n');
-      assert.equal(await ask('a', '/'), '42\n');
-      const status = JSON.parse(await ask('a', '/status')) as NodeStatus;
+      assert.equal(await ask('b', '/hamlet'), '0\n');
+      assert.equal(await ask('a', '/hamlet/offer/5', 'POST'), '"ok"\n');
+      assert.match(await ask('b', '/hamlet/book/2', 'POST'), /^{"ticket":"[\w-]{36}","free":3}\n$/);
+      const refusal = await ask('c', '/hamlet/book/4', 'POST');
+      assert.equal(refusal, 'KommanderError: book was refused: SOLD_OUT\n');
+      const status = JSON.parse(await ask('a', '/')) as NodeStatus;
       assert.equal(status.state, 'running');
-      const leader = status.partitions[1]?.leader ?? '';
+      const leader = status.partitions.at(-1)?.leader ?? '';
       services.get(leader)?.child.kill('SIGKILL');
       const left = [...services.keys()].filter((nodeId) => nodeId !== leader);
-      for (const nodeId of left) assert.equal(await ask(nodeId, '/'), '42\n');
+      for (const nodeId of left) assert.equal(await ask(nodeId, '/hamlet'), '3\n');
       await Promise.all(left.map((nodeId) => keepBusy(services.get(nodeId)?.port ?? 0)));
       const ended = left.map((nodeId) => endOf(services.get(nodeId)?.child));
       for (const nodeId of left) services.get(nodeId)?.child.kill('SIGTERM');
@@ -112,12 +115,12 @@ test('the service of the first guide serves from three processes, survives a kil
   });
 });
 
-/** Asks until there is an answer with status 200: a service starts, or changes its leader. */
+/** Asks until there is a result or a refusal: a service starts, or changes its leader. */
 async function answer(url: string, method: string): Promise<string> {
   for (let attempt = 1; ; attempt++) {
     const response = await fetch(url, { method }).catch(() => undefined);
     const text = await response?.text();
-    if (response?.status === 200 && text !== undefined) return text;
+    if ([200, 409].includes(response?.status ?? 0) && text !== undefined) return text;
     assert.ok(attempt < 300, `${method} ${url}: ${response?.status} ${text}`);
     // What is open may have been written: the test would count it twice.
     const isOpen = method === 'POST' && /OUTCOME_UNKNOWN|PROPOSAL_TIMEOUT/.test(text ?? '');
@@ -132,7 +135,7 @@ async function answer(url: string, method: string): Promise<string> {
  */
 async function keepBusy(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
-  const request = 'GET / HTTP/1.1\r\nhost: localhost\r\n\r\n';
+  const request = 'GET /hamlet HTTP/1.1\r\nhost: localhost\r\n\r\n';
   socket.write(request.repeat(10));
   socket.on('data', () => socket.write(request));
   socket.on('error', () => {});

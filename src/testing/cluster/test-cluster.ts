@@ -9,7 +9,6 @@ import { openHost } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { unrecordedNames } from '../../node/shared/machine-options.ts';
-import { excuseLateness } from '../../node/ticker.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
