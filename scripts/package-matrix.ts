@@ -1,8 +1,9 @@
-// `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno …]`: npm installs the package
-// as users do, from a packed file, with its optional packages and without, and from Git. There the
-// README's cluster runs on the oldest version of Node.js that `engines` admits and on the newest of
-// each line since, and a larger program with each toolchain. Node.js and the toolchains are
-// packages too, and stay in `.kommander/`.
+// `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno | guides …]`: npm installs
+// the package as users do, from a packed file, with its optional packages and without, and from
+// Git. There the README's cluster runs on the oldest version of Node.js that `engines` admits and
+// on the newest of each line since, and a larger program with each toolchain. `guides` runs the
+// examples that need Fastify, Vitest or Jest. Node.js and the toolchains are packages too, and stay
+// in `.kommander/`.
 
 import { spawnSync } from 'node:child_process';
 import {
@@ -18,6 +19,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { pathToFileURL } from 'node:url';
+import { guidePackages, guideProblems } from '../test/support/guide-tools.ts';
 import { readmeOutput, readmeProgram } from '../test/support/packed-package.ts';
 import { root } from '../test/support/pages.ts';
 import { problemsWith, toolchains, toolVersions } from '../test/support/toolchains.ts';
@@ -30,9 +32,9 @@ const quiet = ['--no-audit', '--no-fund', '--loglevel=error'];
 
 const given = process.argv.slice(2);
 const chosen =
-  given.length > 0 ? given : ['22.18.0', '22', '24', '26', ...Object.keys(toolVersions)];
+  given.length > 0 ? given : ['22.18.0', '22', '24', '26', ...Object.keys(toolVersions), 'guides'];
 const nodes = chosen
-  .filter((word) => !Object.hasOwn(toolVersions, word))
+  .filter((word) => !Object.hasOwn(toolVersions, word) && word !== 'guides')
   .map((version) => installedCommand('node', version));
 
 const scratch = mkdtempSync(path.join(tmpdir(), 'kommander-matrix-'));
@@ -45,6 +47,11 @@ try {
     const { name, tool } = toolchain;
     const command = installedCommand(tool, toolVersions[tool]);
     report(`${name} (${toolVersions[tool]})`, await problemsWith(toolchain, { command, project }));
+  }
+  if (chosen.includes('guides')) {
+    run('npm', ['install', ...quiet, ...guidePackages], project);
+    for (const [name, problem] of guideProblems(project))
+      report(`the guides with ${name}`, problem);
   }
   if (nodes.length > 0) {
     await tryInstallation('packed, without optional packages', [packed, '--omit=optional']);

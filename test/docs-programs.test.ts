@@ -38,7 +38,7 @@ const fragmentCounts: Readonly<Record<string, number>> = {
   'docs/operate/discovery.md': 3,
   'docs/operate/partitions.md': 1,
 };
-/** Files of the guides that a test of their own runs. */
+/** Files of the guides that a test of their own runs, or with `needs`, `npm run test:package`. */
 const filesWithTest: readonly string[] = [
   'docs/build/testing.md file=shows.test.ts needs=vitest',
   'docs/operate/security.md file=leader.mjs',
@@ -52,10 +52,11 @@ test('every example of the guides is run', () => {
   const idle = guides.flatMap((guide) =>
     fencesOf(read(guide))
       .filter((fence) => /^(?:[jt]s|mjs|\w+script)$/.test(fence.language) && !isRun(fence))
-      .slice(fragmentCounts[guide] ?? 0)
-      .map(({ mark }) => `${guide} ${mark}`),
+      .map(({ mark }) => `${guide} ${mark}`)
+      .sort()
+      .slice(fragmentCounts[guide] ?? 0),
   );
-  assert.deepEqual(idle, filesWithTest);
+  assert.deepEqual(idle, filesWithTest.toSorted());
 });
 
 for (const guide of pages) {

@@ -28,6 +28,25 @@ test('nodes keep their data through crashes and restarts, and new ones join', as
   assert.equal(await add(await cluster.start('d'), 1), 7);
 });
 
+test('the leader of a machine is found, also while only one node has this definition', async () => {
+  const [other, newer] = [defineMachine(counter.definition), defineMachine(counter.definition)];
+  await using cluster = await testCluster({ machines: { counter, other } });
+  await cluster.restart('c', { machines: { counter, other: newer } });
+  for (const [machine, nodeId] of [
+    [counter, 'a'],
+    [other, 'b'],
+  ] as const) {
+    const partitionId = cluster.node().partitionOf('', machine);
+    const leader = await cluster.leaderOf(partitionId);
+    if (leader !== nodeId) await cluster.node(leader).transferLeadership(partitionId, nodeId);
+  }
+  assert.deepEqual([await cluster.leaderOf(counter), await cluster.leaderOf(newer)], ['a', 'b']);
+  await assert.rejects(
+    cluster.leaderOf(() => counter()),
+    { code: 'INVALID_ARGUMENT' },
+  );
+});
+
 test('a restart replaces options, and the next one keeps them', async () => {
   await using cluster = await testCluster({ nodes: 1 });
   const events: string[] = [];

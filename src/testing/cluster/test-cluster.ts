@@ -103,7 +103,10 @@ function faceOf(cluster: Cluster): TestCluster {
     leaderOf(given, key = '') {
       const subject = typeof given === 'number' ? `partition ${given}` : 'the partition';
       return waitFor(cluster, `${subject} has no leader`, () => {
-        const [node] = connected(cluster);
+        // During a deployment, only some nodes have a given version of a machine.
+        const nodes = connected(cluster);
+        const node =
+          nodes.find(({ nodeId }) => hasMachine(seatOf(cluster, nodeId), given)) ?? nodes[0];
         const id = typeof given === 'function' ? node?.partitionOf(key, given) : given;
         return agreedLeader(cluster, id ?? node?.partitionIds()[1] ?? 1);
       });
@@ -237,6 +240,10 @@ function connected({ seats }: Cluster): KommanderNode[] {
   return [...seats.values()].flatMap(({ running, isIsolated }) =>
     running === undefined || isIsolated || running.host.node.state === 'failed' ? [] : running.node,
   );
+}
+
+function hasMachine({ options: { stateMachine, machines } }: Seat, machine: unknown): boolean {
+  return [stateMachine, ...Object.values(machines ?? {})].some((each) => each === machine);
 }
 
 function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | undefined {
