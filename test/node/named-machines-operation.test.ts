@@ -12,8 +12,8 @@ import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
 
 const settings = { machines: { ones, tens } };
 
-async function filled(nodes: number): Promise<NodeCluster> {
-  const cluster = await namedCluster(settings, { nodes });
+async function filled(): Promise<NodeCluster> {
+  const cluster = await namedCluster(settings, { nodes: 1 });
   const a = cluster.node('a');
   await cluster.drive(Promise.all([addToAll(a, ones), addToAll(a, tens)]));
   await cluster.drive(a.splitPartition(tens));
@@ -26,7 +26,7 @@ async function assertWhole(cluster: NodeCluster, nodeId = 'a'): Promise<void> {
 }
 
 test('a backup is restored with its names, and with the options of the old cluster', async (t) => {
-  await using cluster = await filled(1);
+  await using cluster = await filled();
   const { directory } = await backedUp(t, cluster, 'a');
   await using fresh = await restored(directory, { nodes: 1, machine: undefined, settings });
   await assertWhole(fresh);
@@ -37,30 +37,21 @@ test('a backup is restored with its names, and with the options of the old clust
 });
 
 test('a recovery gives each machine its keys, also those of a merge that is replayed', async () => {
-  await using cluster = await filled(3);
+  await using cluster = await filled();
   await cluster.drive(cluster.node('a').splitPartition(ones));
-  await cluster.run(3 * electionMs);
-  // The survivor has the merge in its log, and has stored no merged state.
-  await cluster.makeLeader('b', 3);
-  const a = cluster.node('a');
-  const lastIndex = () => a.status({ fromPartition: 3 }).partitions[0]?.lastIndex;
-  await cluster.run(electionMs);
-  const before = lastIndex();
-  cluster.network.dropWhen(({ frame }) =>
-    frame.items.some(
-      (item) =>
-        item.kind === 'raft' &&
-        item.partitionId === 3 &&
-        item.message.type === 'appendEntriesResponse' &&
-        lastIndex() !== before,
-    ),
-  );
+  // The survivor has the merge in its log, and cannot store the merged state.
+  const { disk } = cluster.seat('a');
+  disk.beforeDurable = ({ writes }) => {
+    if (writes.some(({ partitionId, base }) => partitionId === 4 && base))
+      disk.snapshotState = 'full';
+  };
   cluster
-    .node('b')
+    .node('a')
     .mergePartitions(tens)
     .catch(() => {});
-  await cluster.until(() => lastIndex() !== before, 'a has the merge', 2_000);
-  await cluster.run(10);
+  await cluster.run(electionMs);
+  // The commit index is stored with the next entry.
+  await cluster.drive(cluster.node('a').route('other', tens).replicate('other'));
   await using fresh = nodeCluster({ nodes: 1, machine: undefined, settings });
   const { partitions, logs } = await recoverInto(fresh, await storesOf(cluster, 'a'));
   assert.deepEqual(
@@ -72,8 +63,9 @@ test('a recovery gives each machine its keys, also those of a merge that is repl
       `ones ${hashEnd / 2} ${hashEnd}`,
     ],
   );
-  const items = await Array.fromAsync(logs());
-  assert.ok(items.some((item) => item.kind === 'base' && item.partitionId === 4));
+  const ids = new Set<number>();
+  for await (const item of logs()) if (item.kind === 'base') ids.add(item.partitionId);
+  assert.ok(ids.has(4), 'the source has a log, although the map does not list it');
   await assertWhole(fresh);
   assert.equal(namesIn(fresh.node('a')), 'ones tens ones');
 });
