@@ -19,11 +19,12 @@ import {
 import { build } from './bootstrap.mjs';
 
 const engines = ['segment', 'rocksdb', 'sqlite'];
-const usage = `npm run power-cuts -- [--engine NAME] [--rounds N] [--seed N] [--without-sync]
+const usage = `npm run power-cuts -- [--engine NAME] [--rounds N] [--seed N] [--large] [--without-sync]
 
   --engine NAME   ${engines.join(', ')} (default: one after the other)
   --rounds N      of each engine (default: 20)
   --seed N        decides moments, sizes and kinds of trouble (default: drawn)
+  --large         every other value is large, so that the segment engine writes into holes
   --without-sync  the nodes believe that they sync, and do not (needs strace): writes must be lost
 
 The volumes lie in the directory for temporary files. Exit code 0: nothing was lost; 1: something was, or a node did not
@@ -68,7 +69,7 @@ async function isProof(engine: string): Promise<boolean> {
   };
   // However this process ends; when it is killed, the kernel unmounts the volumes.
   process.once('exit', end);
-  const options = { directory, engine, isSyncLeftOut: args.withoutSync };
+  const options = { directory, engine, isSyncLeftOut: args.withoutSync, isLarge: args.large };
   cluster = await makeCluster(options, random).catch(giveUp);
   try {
     await formCluster(cluster);
@@ -86,7 +87,7 @@ async function isProof(engine: string): Promise<boolean> {
     for (const problem of [...lost.slice(0, problemsToldMax), failure ?? []].flat()) {
       print(`FOUND ${problem}`);
     }
-    const command = `npm run power-cuts -- --engine ${engine} --seed ${args.seed}`;
+    const command = `npm run power-cuts -- --engine ${engine} --seed ${args.seed}${args.large ? ' --large' : ''}`;
     print(
       `repeat it: ${command} --rounds ${cluster.tally.rounds + (failure === undefined ? 0 : 1)}`,
     );
@@ -136,6 +137,7 @@ interface Arguments {
   readonly engines: readonly string[];
   readonly rounds: number;
   readonly seed: number;
+  readonly large: boolean;
   readonly withoutSync: boolean;
   readonly help: boolean;
 }
@@ -147,6 +149,7 @@ function readArguments(): Arguments {
         engine: { type: 'string' },
         rounds: { type: 'string', default: '20' },
         seed: { type: 'string', default: String(Date.now() % 1_000_000) },
+        large: { type: 'boolean', default: false },
         'without-sync': { type: 'boolean', default: false },
         help: { type: 'boolean', default: false },
       },
@@ -159,6 +162,7 @@ function readArguments(): Arguments {
       engines: engine === undefined ? engines : [engine],
       rounds: wholeNumber('rounds', values.rounds, 1),
       seed: wholeNumber('seed', values.seed, 0),
+      large: values.large,
       withoutSync: values['without-sync'],
       help,
     };

@@ -71,7 +71,9 @@ interface Plan {
  * @throws Error this process may not mount volumes, or cannot cut their power
  */
 export async function makeCluster(
-  options: Pick<MachineOptions, 'directory' | 'engine' | 'isSyncLeftOut'>,
+  options: Pick<MachineOptions, 'directory' | 'engine' | 'isSyncLeftOut'> & {
+    readonly isLarge: boolean;
+  },
   random: Random,
 ): Promise<Cluster> {
   const ports = await freePorts(nodeIds.length * 2);
@@ -95,7 +97,7 @@ export async function makeCluster(
   const tally = { rounds: 0, cuts: 0, cutsOfAll: 0, met };
   // The writers draw as fast as they get answers: a stream of their own keeps the rounds those of
   // the seed.
-  const writers = newWriters(seededRandom(random.below(2 ** 32)), httpPorts);
+  const writers = newWriters(seededRandom(random.below(2 ** 32)), httpPorts, options.isLarge);
   return { machines, writers, random, tally };
 }
 

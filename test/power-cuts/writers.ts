@@ -33,7 +33,12 @@ export interface Writers {
   start(): { stop(): Promise<void> };
 }
 
-export function newWriters(random: Random, ports: readonly number[]): Writers {
+/** @param isOftenLarge every other value is large */
+export function newWriters(
+  random: Random,
+  ports: readonly number[],
+  isOftenLarge: boolean,
+): Writers {
   const order = new LogOrder();
   const partitions = new Map<KeyHistory, number>();
   const own = Array.from({ length: writerCount }, (_, writer) =>
@@ -66,7 +71,7 @@ export function newWriters(random: Random, ports: readonly number[]): Writers {
     while (!signal.aborted) {
       connection ??= new HttpConnection(ports[random.below(ports.length)] ?? 0, requestMsMax);
       // The first key of a writer is the one with large values.
-      const isLarge = random.below(largeEvery) === 0;
+      const isLarge = random.below(isOftenLarge ? 2 : largeEvery) === 0;
       const history = histories[isLarge ? 0 : 1 + random.below(histories.length - 1)];
       if (history === undefined) throw new Error('a writer has keys');
       const isDelete =
