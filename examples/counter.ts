@@ -8,23 +8,20 @@ import { defineMachine, openNode } from 'kommander';
 
 const counter = defineMachine({
   initial: () => ({ total: 0 }),
-  apply(state, amount: number) {
-    state.total += amount;
-    return state.total;
-  },
+  commands: { add: (state, amount: number) => (state.total += amount) },
 });
 
 const members = { a: '127.0.0.1:8121', b: '127.0.0.1:8122', c: '127.0.0.1:8123' };
 
 const nodes = await Promise.all(
   Object.keys(members).map((nodeId) =>
-    openNode({ data: `.kommander/counter/${nodeId}`, nodeId, members, stateMachine: counter }),
+    openNode({ data: `.kommander/counter/${nodeId}`, nodeId, members, machines: { counter } }),
   ),
 );
 try {
   // Any node will do: a follower forwards the write to the leader.
   for (const node of nodes) {
-    const total = await node.partition(1, counter).replicate(7, { retry: true });
+    const total = await node.service(counter).add(7);
     console.log(`${node.nodeId} added 7: the total is ${total}`);
   }
 } finally {

@@ -27,7 +27,9 @@ import { fencesOf, guides, linksOf, read, root } from './support/pages.ts';
 test('every mark of a fence in the guides is one that is understood', () => {
   const strange = guides.flatMap((guide) =>
     fencesOf(read(guide))
-      .filter(({ mark }) => mark !== '' && !/^(?:run|run new|output|file=\S+)$/.test(mark))
+      .filter(
+        ({ mark }) => mark !== '' && !/^(?:run|run new|output|file=\S+(?: needs=\w+)?)$/.test(mark),
+      )
       .map(({ mark }) => `${guide}: ${mark}`),
   );
   assert.deepEqual(strange, []);

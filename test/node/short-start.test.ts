@@ -4,7 +4,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { defineMachine, type KommanderNode, openNode, saveBackup, type StartOptions } from '../../src/index.ts';
+import {
+  defineMachine,
+  type KommanderNode,
+  openNode,
+  type StartOptions,
+  saveBackup,
+} from '../../src/index.ts';
 import { withDefaults } from '../../src/start/defaults.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -66,6 +72,10 @@ test('a development node grows to three, and is found again on other ports', asy
   let first = await open(t, { data, secret });
   await add(first, 5);
   const joining = { join: [first.status().endpoint], secret };
+  const stranger = { ...joining, data: join(root, 'x'), nodeId: 'x', listen: '127.0.0.1:0' };
+  await assert.rejects(open(t, { ...stranger, secret: `not ${secret}` }), {
+    code: 'NOT_AUTHENTICATED',
+  });
   const others = [
     await open(t, { ...joining, data: join(root, 'b'), nodeId: 'b', listen: b }),
     await open(t, { ...joining, data: join(root, 'c'), nodeId: 'c', listen: c }),
@@ -130,6 +140,12 @@ test('a node with an id does not form a cluster of one when its members are miss
   await assert.rejects(open(t, options), { details: { option: 'members' } });
   const withIds = { ...options, members: ['a', 'b'] };
   await assert.rejects(open(t, withIds), { details: { option: 'discovery' } });
+});
+
+test('the option security reaches the transport', async (t) => {
+  const files = { certificateFile: 'no.pem', keyFile: 'no.key', caFile: 'no-ca.pem' };
+  const options = { data: await newDirectory(t), security: { mode: 'mtls', ...files } } as const;
+  await assert.rejects(open(t, options), { code: 'INVALID_OPTION', message: /no\.(?:pem|key)/ });
 });
 
 test('every default gives way to its option', async () => {
