@@ -89,7 +89,7 @@ export type {
   WantedMembers,
   WantedRole,
 } from './node/shared/api/node.ts';
-export type { MachineFactory, NodeOptions } from './node/shared/api/options.ts';
+export type { NodeOptions } from './node/shared/api/options.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/shared/api/routing.ts';
 export type { Attempt, CallOptions, ServiceHandle } from './node/shared/api/service.ts';
 export type { OpenTicket } from './node/shared/api/tickets.ts';
@@ -167,6 +167,7 @@ export type {
   Codec,
   CommittedEntry,
   KeyRange,
+  MachineFactory,
   MemoryUse,
   ProposalInput,
   SnapshotBytes,

@@ -3,7 +3,7 @@
 
 import { invalidOption } from '../base/errors.ts';
 import { partitionBusy } from '../cluster/map-commands.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
+import type { MachineFactory, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ApplyBug } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
@@ -11,7 +11,7 @@ import { systemMachine } from './control/index.ts';
 import type { Host } from './host.ts';
 import { checkCopyFits, missingMethods, spaceHere } from './replica/index.ts';
 import { noteBug } from './services/index.ts';
-import type { MachineFactory, NodeSettings } from './shared/index.ts';
+import type { NodeSettings } from './shared/index.ts';
 import { factoryOf, nameOfMachine } from './shared/index.ts';
 
 /** A factory of a worker thread first has to learn what the application's machine is like. */

@@ -203,3 +203,6 @@ export interface ProposalInput {
    */
   readonly data: Uint8Array;
 }
+
+/** Creates the state machine of one replica. The result of `defineMachine` is such a function. */
+export type MachineFactory = (partitionId: PartitionId) => StateMachine;

@@ -53,9 +53,11 @@ test('a recovery gives each machine its keys, also those of a merge that is repl
   // The commit index is stored with the next entry.
   await cluster.drive(cluster.node('a').route('other', tens).replicate('other'));
   await using fresh = nodeCluster({ nodes: 1, machine: undefined, settings });
-  const { partitions, logs } = await recoverInto(fresh, await storesOf(cluster, 'a'));
+  const recovery = await recoverInto(fresh, await storesOf(cluster, 'a'));
   assert.deepEqual(
-    partitions.map(({ machine, range }) => `${machine} ${range?.fromHash} ${range?.endHash}`),
+    recovery.partitions.map(
+      ({ machine, range }) => `${machine} ${range?.fromHash} ${range?.endHash}`,
+    ),
     [
       'undefined undefined undefined',
       `ones 0 ${hashEnd / 2}`,
@@ -64,7 +66,7 @@ test('a recovery gives each machine its keys, also those of a merge that is repl
     ],
   );
   const ids = new Set<number>();
-  for await (const item of logs()) if (item.kind === 'base') ids.add(item.partitionId);
+  for await (const item of recovery.logs()) if (item.kind === 'base') ids.add(item.partitionId);
   assert.ok(ids.has(4), 'the source has a log, although the map does not list it');
   await assertWhole(fresh);
   assert.equal(namesIn(fresh.node('a')), 'ones tens ones');

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
+import { command, defineMachine } from '../../src/index.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { KeyRange } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
@@ -54,6 +55,7 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   });
   assert.equal(a.status().partitions.at(-1)?.machine, 'tens');
   assert.deepEqual(complaintsOf(cluster), []);
+  assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'replica-released'));
   assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 6);
   const pointsToMachines = { code: 'INVALID_ARGUMENT', message: /route\(key, machine\)/ };
   assert.throws(() => a.partitionOf('k'), pointsToMachines);
@@ -61,6 +63,34 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   assert.throws(() => a.partition(ones), pointsToMachines);
   await assert.rejects(a.createPartition(), { code: 'PARTITION_REFUSED', message: /machines/ });
   await cluster.drive(recipes.close());
+});
+
+test('the wait for the partitions counts towards the timeout of a call', async () => {
+  const tally = defineMachine({
+    initial: () => ({ count: 0 }),
+    commands: { add: command({}, (state) => ++state.count) },
+  });
+  const settings = { machines: { tally }, proposalTimeoutMs: 2 * electionMs };
+  await using cluster = nodeCluster({ nodes: 2, machine: undefined, settings });
+  const { add } = (await cluster.open('a')).service(tally);
+  const early = add(undefined, { timeoutMs: electionMs });
+  await assert.rejects(cluster.drive(early, 2 * electionMs), { message: /do not exist yet/ });
+  // By default, a call that is retried waits longer than `proposalTimeoutMs`.
+  const patient = add();
+  await cluster.run(2.5 * electionMs);
+  const sinceMs = cluster.time.monotonicMs();
+  const limited = add(undefined, { timeoutMs: 4 * electionMs });
+  let isCut = true;
+  cluster.network.dropWhen(
+    ({ frame }) =>
+      isCut && frame.items.some((item) => item.kind === 'raft' && item.partitionId === 2),
+  );
+  await cluster.open('b');
+  await cluster.driveFailure(limited);
+  assert.equal(namesIn(cluster.node('a')), 'tally');
+  assert.ok(cluster.time.monotonicMs() - sinceMs <= 4.2 * electionMs);
+  isCut = false;
+  assert.equal(await cluster.drive(patient), 1);
 });
 
 test('a machine of bytes is made once for each replica, and sees plain hashes', async () => {

@@ -69,7 +69,7 @@ export type {
   SetMembersResult,
   StatusOptions,
 } from './api/node.ts';
-export type { MachineFactory, NodeOptions } from './api/options.ts';
+export type { NodeOptions } from './api/options.ts';
 export type {
   QueryOptions,
   Route,

@@ -6,7 +6,8 @@ import { invalidOption, type KommanderError } from '../../base/errors.ts';
 import { isName } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { hasUnnamedKeys, type PartitionMap } from '../../cluster/partition-map.ts';
-import type { MachineFactory, NodeOptions } from './api/options.ts';
+import type { MachineFactory } from '../../ports/state-machine.ts';
+import type { NodeOptions } from './api/options.ts';
 
 export interface MachineOptions {
   readonly stateMachine?: NodeOptions['stateMachine'] | undefined;

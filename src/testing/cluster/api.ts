@@ -1,7 +1,8 @@
 // The public types of `testCluster`.
 
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import type { MachineFactory, NodeOptions } from '../../node/shared/api/options.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
+import type { MachineFactory } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 

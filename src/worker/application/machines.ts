@@ -6,7 +6,6 @@ import { checkAccepted } from '../../node/calls.ts';
 import { applicationMachine } from '../../node/machines.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
-import type { MachineFactory } from '../../node/shared/api/options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import { joined } from '../../node/shared/state-stream.ts';
@@ -14,6 +13,7 @@ import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import { serviceStepType } from '../../ports/service-steps.ts';
 import type {
   KeyRange,
+  MachineFactory,
   MemoryUse,
   SnapshotBytes,
   SnapshotData,

@@ -7,11 +7,11 @@ import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
-import { serviceHandle } from '../../node/services/routing/service-handles.ts';
 import { keysByMachine } from '../../node/services/routing/machine-keys.ts';
 import { machineMethods } from '../../node/services/routing/machine-methods.ts';
+import { serviceHandle } from '../../node/services/routing/service-handles.ts';
 import type { Owner } from '../../node/services/routing/typed-handles.ts';
-import type { CommitResult, ReadOptions } from '../../node/shared/api/calls.ts';
+import type { CommitResult, ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
@@ -153,7 +153,10 @@ export function nodeProxy(parts: Parts): KommanderNode {
       machineOf,
       routeAt: (hash) => routeAt(parts, hash),
       async awaitPlaced(name, options) {
-        await thread.call('awaitPlaced', [name, options]);
+        // The options of a feed or a subscription may hold functions, which cannot be sent.
+        const { timeoutMs, signal, retry, idempotencyKey } = checkedOptions<WriteOptions>(options);
+        const plain = { timeoutMs, signal, retry, idempotencyKey } as WriteOptions;
+        await thread.call('awaitPlaced', [name, plain]);
         view.isMapStale = true;
       },
     }),

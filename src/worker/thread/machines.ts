@@ -9,9 +9,10 @@ import type { Host } from '../../node/host.ts';
 import { prepareKey } from '../../node/machines.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import type { MachineFactory, NodeOptions } from '../../node/shared/api/options.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type {
   KeyRange,
+  MachineFactory,
   SnapshotBytes,
   SnapshotData,
   StateMachine,

@@ -8,7 +8,7 @@ import { partitionRefused } from '../../../cluster/map-commands.ts';
 import { anywhere, hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { checkUpgraded, retry, retryOn } from '../../peers/index.ts';
-import type { WaitOptions } from '../../shared/index.ts';
+import type { WaitOptions, WriteOptions } from '../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
@@ -17,6 +17,7 @@ import {
   limitsOf,
   nowMs,
   renamingRefusal,
+  retryingMs,
   spaceOfName,
   unrecordedNames,
 } from '../../shared/index.ts';
@@ -46,9 +47,12 @@ export function tickNaming(control: Control): void {
 export async function awaitPlaced(
   control: Control,
   name: string,
-  options: WaitOptions | undefined,
+  given: WriteOptions | undefined,
 ): Promise<void> {
-  const limits = limitsOf(control, checkedOptions(options));
+  const options = checkedOptions(given);
+  // A write that may be repeated has more time by default.
+  const isPatient = options.retry === true || options.idempotencyKey !== undefined;
+  const limits = limitsOf(control, options, isPatient ? retryingMs(control) : undefined);
   const { settings, cluster, partitionWork } = control;
   await retry(control.peers, limits, retryOn('NO_LEADER', 'UPGRADE_NEEDED'), async () => {
     if (spaceOfName(settings, cluster.map, name) !== undefined) return;

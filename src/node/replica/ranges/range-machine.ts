@@ -67,6 +67,9 @@ export async function copyRange(
  * @throws APPLY_FAILED
  */
 export async function emptyMachine(replicas: Replicas, partition: Partition): Promise<void> {
+  // The application has never heard of a partition that did not run for lack of a machine.
+  const hasNeverRun = partition.machine === undefined && partition.raft.currentTerm === 0;
+  if (hasNeverRun && replicas.settings.machines.size > 0) return;
   dropLedger(partition);
   await replaceRange(replicas, partition, { range: { fromHash: 0, endHash: hashEnd } });
   const fields = { partitionId: partition.id, isFinal: !replicas.partitions.has(partition.id) };

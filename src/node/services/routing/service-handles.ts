@@ -97,8 +97,10 @@ async function write(
   const parsing = parsedInput(operation, given);
   const { value: input } = isThenable(parsing) ? await parsing : parsing;
   const key = valid(() => keyOf(operation, input));
-  const placing = access.keys.whenPlaced(options);
-  if (placing !== undefined) await placing;
+  if (!access.keys.isPlaced())
+    return access.keys.oncePlaced({ retry: true, ...options }, (rest) =>
+      write(method, given, rest),
+    );
   const route = routeOf(method, key);
   const call = isSettled(method, route)
     ? sameCall(method, key, input)
@@ -147,7 +149,7 @@ async function read(
   const options = checkedOptions<ReadOptions>(readOptions);
   const { value: input } = await parsedInput(operation, given);
   const key = valid(() => keyOf(operation, input));
-  await keys.whenPlaced(options);
+  if (!keys.isPlaced()) return keys.oncePlaced(options, (rest) => read(method, given, rest));
   const askAt = async (route: Route): Promise<unknown> => {
     const call = isSettled(method, route)
       ? sameCall(method, key, input)

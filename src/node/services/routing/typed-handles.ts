@@ -2,6 +2,7 @@
 // commands into rejections.
 
 import { KommanderError } from '../../../base/errors.ts';
+import { timerMsMax } from '../../../base/option-table.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -115,7 +116,7 @@ export function onlyPartition<State, Command, Result, Queries>(
       return route.partitionId;
     },
     async *entries(options) {
-      await keys.whenPlaced(options?.signal && { signal: options.signal });
+      await keys.whenPlaced({ timeoutMs: timerMsMax, ...options });
       yield* handle().entries(options);
     },
   } as TypedPartition<State, Command, Result, Queries>;

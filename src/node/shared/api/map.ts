@@ -3,11 +3,11 @@
 import type { Hashes, KeyRouting } from '../../../cluster/hash-ranges.ts';
 import type { MemberStep } from '../../../cluster/member-plan.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';
+import type { MachineFactory } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { PlacementOptions } from './balance.ts';
 import type { WaitOptions } from './calls.ts';
-import type { MachineFactory } from './options.ts';
 
 export type { Hashes, KeyRouting, RangeChange };
 

@@ -3,7 +3,11 @@
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
-import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine.ts';
+import type {
+  CommittedEntry,
+  MachineFactory,
+  ProposalInput,
+} from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
@@ -25,7 +29,6 @@ import type { FeedMethods, KeyMove } from './feed.ts';
 import type { PartitionMethods } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
 import type { MetricMethods } from './metrics.ts';
-import type { MachineFactory } from './options.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing.ts';
 import type { ServiceMethods } from './service.ts';
 import type { TicketMethods } from './tickets.ts';

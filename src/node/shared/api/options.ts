@@ -6,9 +6,9 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { Discovery } from '../../../ports/discovery.ts';
 import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
 import type { Observer } from '../../../ports/observer.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { MachineFactory } from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
-import type { PartitionId, Wal } from '../../../ports/wal.ts';
+import type { Wal } from '../../../ports/wal.ts';
 
 import type { NodeListeners } from './node.ts';
 
@@ -249,6 +249,3 @@ export interface NodeOptions {
    */
   readonly compareReplicas?: boolean;
 }
-
-/** Creates the state machine of one replica. The result of `defineMachine` is such a function. */
-export type MachineFactory = (partitionId: PartitionId) => StateMachine;

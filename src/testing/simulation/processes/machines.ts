@@ -4,8 +4,8 @@
 import { must } from '../../../base/assert.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { NodeListeners } from '../../../node/shared/api/node.ts';
-import type { MachineFactory, NodeOptions } from '../../../node/shared/api/options.ts';
-import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import type { NodeOptions } from '../../../node/shared/api/options.ts';
+import type { CommittedEntry, MachineFactory, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
