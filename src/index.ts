@@ -56,6 +56,13 @@ export type {
   ReplicaReport,
   StateReport,
 } from './node/shared/api/diagnosis.ts';
+export type {
+  ConsumerStatus,
+  ServiceEvent,
+  ServiceRefusal,
+  SubscribeOptions,
+  SubscriptionItem,
+} from './node/shared/api/events.ts';
 export type { FeedEntry, FeedOptions, KeyMove } from './node/shared/api/feed.ts';
 export type {
   Hashes,
@@ -213,7 +220,7 @@ export type { StartOptions } from './start/options.ts';
 export { type LimitedObserver, limitRepeats } from './time/repeats.ts';
 export { systemClock } from './time/system-clock.ts';
 export { formatTimestamp, parseTimestamp, timestampWallMs } from './time/timestamp.ts';
-export type { CommandEntry, MachineDefinition } from './typed/definition.ts';
+export type { CommandEntry, JournalBounds, MachineDefinition } from './typed/definition.ts';
 export { defineMachine, type Machine, type TypedMachine } from './typed/machine.ts';
 export {
   type Command,

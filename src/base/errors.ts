@@ -384,6 +384,16 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The partition runs `details.version` of its machine, which does not take this call. Nothing was changed. Try again when the deployment has reached all nodes; `upgrade status` shows what it waits for.',
   ),
+  CURSOR_GONE: entry(
+    false,
+    false,
+    'A subscription cannot go on. `details.reason` is `dropped` (the journal no longer has the next records), `foreign` (the cursor is from another machine or cluster), `lost` (from a history that a restore or recovery has lost) or `removed` (the consumer). Forget the cursor or remove the consumer, and subscribe with `from`.',
+  ),
+  TOO_MANY_CONSUMERS: entry(
+    false,
+    false,
+    'The machine has as many consumers and holds as it may have. Remove one with `removeConsumer`.',
+  ),
   LEASE_LOST: entry(
     false,
     false,

@@ -53,8 +53,10 @@ import {
 } from './replica/index.ts';
 import type { Owner } from './services/index.ts';
 import {
+  awaitEntry,
   backUp,
   diagnosisMethods,
+  eventMethods,
   feedOf,
   keysByMachine,
   machineMethods,
@@ -113,6 +115,7 @@ export function nodeOf(host: Host): KommanderNode {
     ...balanceMethods(host.control),
     ...diagnosisMethods(host.services),
     ...ticketMethods(host.services),
+    ...eventMethods(() => owner),
     replicate: ((
       partitionId: PartitionId,
       first: WriteArguments[0],
@@ -238,6 +241,8 @@ export function nodeOf(host: Host): KommanderNode {
     isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
     timeMs: () => Math.floor(host.time.steady.wallMs()),
+    timing: { clock: host.settings.clock, attemptMs: host.settings.proposalTimeoutMs },
+    awaitEntry: (...given) => awaitEntry(host.services, ...given),
     keysOf: keysByMachine({
       settings: host.settings,
       map: () => host.cluster.map,

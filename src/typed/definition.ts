@@ -12,6 +12,16 @@ export type MachineQueries<State> = Readonly<
   Record<string, (state: State, argument: never) => unknown>
 >;
 
+/** How many events and refusals each partition keeps. Change them only in a new version. */
+export interface JournalBounds {
+  /** Milliseconds for which every record stays. Default: 60,000. */
+  readonly keptMs?: number;
+  /** Older records stay while the journal has at most this many bytes. Default: 256 KiB. */
+  readonly keptBytes?: number;
+  /** Beyond this, records are dropped even if they are young or held. Default: 16 MiB. */
+  readonly bytesMax?: number;
+}
+
 /** The argument of `defineMachine`. Its functions must be synchronous and deterministic. */
 export interface MachineDefinition<State, Command, Result, Queries = unknown, Earlier = never>
   extends SharedDefinition<State, Command, Result, Earlier> {
@@ -81,4 +91,5 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly commands?: Readonly<Record<string, Operation>>;
   readonly queries?: Readonly<Record<string, Operation>>;
   readonly events?: object;
+  readonly journal?: JournalBounds;
 }

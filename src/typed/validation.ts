@@ -4,7 +4,7 @@ import { invalidOption, type KommanderError } from '../base/errors.ts';
 import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
-import type { AnyDefinition } from './definition.ts';
+import type { AnyDefinition, JournalBounds } from './definition.ts';
 import { isKey } from './service/formats.ts';
 import { isSchema } from './service/schema.ts';
 import { storageOf } from './service/store.ts';
@@ -18,6 +18,11 @@ const functions: TestRule = {
   expected: 'an object of synchronous functions',
   accepts: (given) => isObject(given) && Object.values(given).every(isSynchronous),
 };
+const boundsTable: OptionTable<JournalBounds> = {
+  keptMs: { min: 0, max: 2 ** 40 },
+  keptBytes: { min: 0, max: 2 ** 40 },
+  bytesMax: { min: 1_024, max: 2 ** 40, atLeast: { option: 'keptBytes' } },
+};
 const definitionTable: OptionTable<AnyDefinition> = {
   initial: { ...aFunction, isRequired: true },
   apply: aFunction,
@@ -27,6 +32,7 @@ const definitionTable: OptionTable<AnyDefinition> = {
     expected: 'an object of Standard Schemas',
     accepts: (given) => isObject(given) && Object.values(given).every(isSchema),
   },
+  journal: { expected: 'an object', accepts: isBounds },
   version: { min: 1, max: 1_000_000 },
   previous: {
     expected: 'a result of defineMachine',
@@ -70,6 +76,11 @@ export function canSplit(definition: AnyDefinition): boolean {
   );
 }
 
+function isBounds(given: unknown): boolean {
+  if (isObject(given)) settingsOf(boundsTable, given, { prefix: 'journal.', owner: 'a machine' });
+  return isObject(given);
+}
+
 function checkKind(definition: AnyDefinition): void {
   const { apply, commands, events, version = 1 } = definition;
   if (apply === undefined && commands === undefined)
@@ -78,6 +89,8 @@ function checkKind(definition: AnyDefinition): void {
   if (apply !== undefined && commands !== undefined && version === 1)
     throw mistake('commands', 'can join apply only in a new version: give version and previous');
   if (events !== undefined && commands === undefined) throw mistake('events', 'needs commands');
+  if (definition.journal !== undefined && commands === undefined)
+    throw mistake('journal', 'needs commands');
   const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
   if (apply === undefined && lone !== undefined)
     throw mistake(lone, 'concerns apply, which this machine lacks; see the options of command()');

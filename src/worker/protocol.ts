@@ -11,6 +11,7 @@ import type {
   ReadResult,
   WaitOptions,
 } from '../node/shared/api/calls.ts';
+import type { EventMethods } from '../node/shared/api/events.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
 import type { DurationName } from '../node/shared/api/metrics.ts';
 import type { KommanderNode, NodeEvents } from '../node/shared/api/node.ts';
@@ -61,7 +62,10 @@ type PlainMethods<IsAsync extends boolean> = {
 };
 
 export type SyncMethods = PlainMethods<false>;
-export type ProxiedMethods = Omit<PlainMethods<true>, 'read' | 'mergePartitions'> &
+export type ProxiedMethods = Omit<
+  PlainMethods<true>,
+  keyof EventMethods | 'read' | 'mergePartitions'
+> &
   Pick<PlainForms, 'splitPartition' | 'mergePartitions'>;
 
 /** `rangeVersion` comes from the map by which the application has chosen the partition. */
@@ -83,6 +87,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     reader: CallbackId<(partitionId: PartitionId, index: LogIndex) => unknown>,
     options?: ReadOptions,
   ): Promise<unknown>;
+  awaitEntry(partitionId: PartitionId, index: LogIndex, options: WaitOptions): Promise<void>;
   queryByKey(hash: number, request: Uint8Array, options?: ReadOptions): Promise<RoutedAnswer>;
   entries(
     sink: Sink<FeedEntry | KeyMove>,

@@ -138,7 +138,7 @@ export const serverDecoders: readonly Decoder[] = [
     form: 'bytes',
     samples: [
       Buffer.from(
-        formatRevision([{ endHash: 9, version: 300 }, ...firstRevision()], {
+        formatRevision([{ endHash: 9, value: 300 }, ...firstRevision()], {
           clusterId: 'one',
           roster: [],
         }),

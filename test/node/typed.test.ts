@@ -177,6 +177,8 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     machineOf: () => machine,
     isMerged: () => false,
     timeMs: () => 0,
+    timing: undefined as never,
+    awaitEntry: async () => {},
     keysOf: () => assert.fail(),
     indexOf: () => 1,
   };

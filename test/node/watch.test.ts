@@ -185,9 +185,9 @@ test('a node that is behind a revision catches up, and an impossible revision is
   await cluster.writeAll(['last'], '2');
   assert.deepEqual(changesIn(events), changesIn(cluster.written.slice(-1)));
   const issuer = cluster.node('a').status();
-  const from = formatRevision([{ endHash: hashEnd, version: 1_000 }], issuer);
+  const from = formatRevision([{ endHash: hashEnd, value: 1_000 }], issuer);
   await assert.rejects(cluster.watch('c', { from }), gone);
-  const spans = evenRanges(2 * handoversMax).map(({ endHash }) => ({ endHash, version: 0 }));
+  const spans = evenRanges(2 * handoversMax).map(({ endHash }) => ({ endHash, value: 0 }));
   await assert.rejects(cluster.watch('c', { from: formatRevision(spans, issuer) }), gone);
 });
 
@@ -241,9 +241,9 @@ test('a long revision is sent only with the last change of a page', async () => 
   await cluster.writeAll(['key', 'key', 'key'], '1');
   const short = Array.from({ length: shortRevisionSpansMax }, (_, at) => ({
     endHash: hashEnd - shortRevisionSpansMax + at,
-    version: at % 2,
+    value: at % 2,
   }));
-  const spans = [...short, { endHash: hashEnd, version: 0 }];
+  const spans = [...short, { endHash: hashEnd, value: 0 }];
   const from = formatRevision(spans, cluster.node('a').status());
   const { events } = (await cluster.watch('a', { from })).flow();
   await cluster.run(10);

@@ -138,6 +138,9 @@ export function fakeService(partitionCount = 2): FakeService {
     rollback: needsRealNode,
     partition: needsRealNode,
     service: needsRealNode,
+    subscribe: needsRealNode,
+    consumers: needsRealNode,
+    removeConsumer: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     entries() {

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { advance } from '../../base/hash-spans.ts';
 import { evenRanges, hashEnd } from '../../cluster/hash-ranges.ts';
-import { advance, firstRevision, formatRevision, parseRevision } from './revision.ts';
+import { firstRevision, formatRevision, parseRevision } from './revision.ts';
 
 const golden = 'AWBSv34BBwAAABQAD6wC5P___x8A';
 
@@ -28,5 +29,5 @@ test('a revision takes less than six characters per partition, and joins equal n
   for (const range of ranges) advance(revision, range, 1_000_000 + range.partitionId);
   assert.ok(formatRevision(revision, one).length < 6_000);
   for (const range of ranges) advance(revision, range, 2_000_000);
-  assert.deepEqual(revision, [{ endHash: hashEnd, version: 2_000_000 }]);
+  assert.deepEqual(revision, [{ endHash: hashEnd, value: 2_000_000 }]);
 });

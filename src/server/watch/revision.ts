@@ -1,27 +1,17 @@
 // A revision says for every hash up to which version a watcher has seen the changes of its keys.
 // The versions of a hash only grow, also through splits and merges, so a revision names no
 // partition and means the same on every node. As text it is base64url of: the format (u8, 1); a
-// hash of the cluster's id (u32); one member's replica id (varint) and directory id (u32); for each
-// span its width, as the difference from the width before (zigzag varint), and its version
-// (varint).
+// hash of the cluster's id (u32); one member's replica id (varint) and directory id (u32); the spans
+// of the versions (`writeSpans`).
 
-import { must } from '../../base/assert.ts';
-import { countBefore } from '../../base/binary-search.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
-import { type Hashes, hashOfKey } from '../../index.ts';
-import { hashEnd } from '../store/command.ts';
+import { evenSpans, readSpans, type Spans, writeSpans } from '../../base/hash-spans.ts';
+import { hashOfKey } from '../../index.ts';
 
 const format = 1;
 
-/** A span covers the hashes from the end of the span before it up to `endHash`. */
-interface Span {
-  readonly endHash: number;
-  readonly version: number;
-}
-
-/** Invariant: ascending, and the last one ends at `hashEnd`. */
-export type Revision = Span[];
+export type Revision = Spans;
 
 /**
  * The cluster, as a node's status has it. A cluster that is formed again has the same id, but other
@@ -37,31 +27,7 @@ export interface Issuer {
 
 /** The revision before the first write. */
 export function firstRevision(): Revision {
-  return [{ endHash: hashEnd, version: 0 }];
-}
-
-export function spanAt(revision: Revision, hash: number): Span {
-  return must(revision[positionOf(revision, hash)], 'a revision covers every hash');
-}
-
-/**
- * Raises the version of a range, which must lie within one span. Neighbours of the same version
- * become one.
- */
-export function advance(revision: Revision, { fromHash, endHash }: Hashes, version: number): void {
-  const span = spanAt(revision, fromHash);
-  if (version <= span.version) return;
-  const at = positionOf(revision, fromHash);
-  const [before, after] = [revision[at - 1], revision[at + 1]];
-  const spans = [
-    before,
-    fromHash > (before?.endHash ?? 0) ? { ...span, endHash: fromHash } : undefined,
-    { endHash, version },
-    endHash < span.endHash ? span : undefined,
-    after,
-  ].filter((each) => each !== undefined);
-  const joined = spans.filter((each, position) => each.version !== spans[position + 1]?.version);
-  revision.splice(Math.max(0, at - 1), before === undefined ? 2 : 3, ...joined);
+  return evenSpans(0);
 }
 
 export function formatRevision(revision: Revision, { clusterId, roster }: Issuer): string {
@@ -71,13 +37,7 @@ export function formatRevision(revision: Revision, { clusterId, roster }: Issuer
   const witness = roster.find(({ directoryId }) => directoryId !== undefined);
   writer.varint(witness?.replicaId ?? 0);
   writer.uint32(witness?.directoryId ?? 0);
-  let [fromHash, width] = [0, 0];
-  for (const { endHash, version } of revision) {
-    const growth = endHash - fromHash - width;
-    writer.varint(growth < 0 ? -2 * growth - 1 : 2 * growth);
-    writer.varint(version);
-    [fromHash, width] = [endHash, endHash - fromHash];
-  }
+  writeSpans(writer, revision);
   return Buffer.from(writer.finish()).toString('base64url');
 }
 
@@ -92,7 +52,8 @@ export function parseRevision(text: string, { clusterId, roster }: Issuer): Revi
     const isOwn = reader.uint32() === hashOfKey(clusterId);
     const [replicaId, directoryId] = [reader.varint(), reader.uint32()];
     const witness = roster.find((member) => member.replicaId === replicaId);
-    const revision = spansIn(reader);
+    const revision = readSpans(reader);
+    if (reader.remaining > 0) throw new MalformedBytesError('bytes follow the spans');
     if (isOwn && (witness?.directoryId ?? directoryId) === directoryId) return revision;
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
@@ -106,22 +67,4 @@ export function revisionGone(reason: string): KommanderError {
     `the watch cannot continue from its revision: ${reason}; begin again with a list of the keys`,
     { code: 'REVISION_GONE', details: { reason } },
   );
-}
-
-function positionOf(revision: Revision, hash: number): number {
-  return countBefore(revision, ({ endHash }) => endHash <= hash);
-}
-
-function spansIn(reader: ByteReader): Revision {
-  const revision: Revision = [];
-  let [endHash, width] = [0, 0];
-  while (reader.remaining > 0) {
-    const zigzag = reader.varint();
-    width += zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
-    if (width <= 0) throw new MalformedBytesError('an empty span');
-    endHash += width;
-    revision.push({ endHash, version: reader.varint() });
-  }
-  if (endHash !== hashEnd) throw new MalformedBytesError('the spans do not cover the hashes');
-  return revision;
 }

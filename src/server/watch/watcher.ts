@@ -2,12 +2,13 @@
 // It asks for a page when its reader has taken the one before, so a slow reader only falls behind
 // in the history.
 
+import { advance, spanAt } from '../../base/hash-spans.ts';
 import type { Hashes } from '../../index.ts';
 import { hashEnd } from '../store/command.ts';
 import { askEach } from '../store/partition-survey.ts';
 import type { ChangesPage } from '../store/watch-queries.ts';
 import { changeEvent, markEvent } from './events.ts';
-import { advance, formatRevision, type Issuer, type Revision, spanAt } from './revision.ts';
+import { formatRevision, type Issuer, type Revision } from './revision.ts';
 import type { ChangeSource } from './source.ts';
 
 /** A revision with more spans is sent once per page, not with every change. */
@@ -97,7 +98,7 @@ async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
     if (endHash < part.endHash) rest.push({ ...part, fromHash: endHash });
     if (after !== undefined) rest.push({ ...part, endHash, after });
     yield changes
-      .filter(({ key, version }) => version <= spanAt(revision, source.hashOf(key)).version)
+      .filter(({ key, version }) => version <= spanAt(revision, source.hashOf(key)).value)
       .map((change) => changeEvent(change))
       .join('');
   }
@@ -117,7 +118,7 @@ async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<s
 }
 
 function nextPage({ source, revision }: Watcher, range: Hashes): Promise<ChangesPage> {
-  const { endHash, version: after } = spanAt(revision, range.fromHash);
+  const { endHash, value: after } = spanAt(revision, range.fromHash);
   return source.changes({ ...range, endHash: Math.min(endHash, range.endHash), after });
 }
 

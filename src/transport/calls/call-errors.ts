@@ -82,6 +82,8 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   PERMISSION_DENIED: Code.PermissionDenied,
   WRONG_CERTIFICATE: Code.Unauthenticated,
   COMMAND_FAILED: Code.FailedPrecondition,
+  CURSOR_GONE: Code.OutOfRange,
+  TOO_MANY_CONSUMERS: Code.ResourceExhausted,
   COMMAND_REFUSED: Code.FailedPrecondition,
   MACHINE_VERSION: Code.Unavailable,
   LEASE_LOST: Code.FailedPrecondition,

@@ -60,7 +60,7 @@ export function partOf(
   for (const timer of contents.timers.heap) if (keeps(timer.key)) timers.set(timer);
   return {
     state: rangesAt(versions, contents).split(contents.state, keeps),
-    header: splitHeader(contents.header, part),
+    header: unlessPlain(versions, splitHeader(contents.header, part)),
     timers,
     journal: new JournalList(contents.journal.records.filter(({ key }) => keeps(key))),
   };
@@ -72,7 +72,7 @@ export function merged(
   [target, source]: readonly [Contents, Contents],
   merge: { readonly range: KeyRange; readonly sourceIndex: LogIndex },
 ): Contents {
-  const header = mergedHeader(target.header, source.header, merge);
+  const header = unlessPlain(versions, mergedHeader(target.header, source.header, merge));
   const used = [target, source].filter((side) => side.header.version > 0);
   for (const side of used) migrate(versions, side, header.version);
   // A side without a version has had no command, and its state depends on this node's code.
@@ -83,6 +83,11 @@ export function merged(
   const records = target.journal.records.concat(source.journal.records);
   records.sort((one, other) => one.position - other.position);
   return { state: first.state, header, timers: target.timers, journal: new JournalList(records) };
+}
+
+/** The snapshot of a plain version has no header, so no replica may remember one. */
+function unlessPlain({ oldest }: Versions, header: Header): Header {
+  return header.version === 1 && oldest.isPlain ? firstHeader(1) : header;
 }
 
 function rangesAt(

@@ -3,9 +3,11 @@
 import { types } from 'node:util';
 import { watch } from '../../base/thenables.ts';
 import { jsonCodec } from '../data/json-codec.ts';
+import { consumersOf } from '../events/consumers.ts';
+import { pageOf } from '../events/pages.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
-import { decodeRequest, inputAt } from './formats.ts';
+import { type Call, decodeRequest, inputAt } from './formats.ts';
 import type { Operation } from './operations.ts';
 import { type Parsed, parsed } from './schema.ts';
 import { type Version, versionAt } from './versions.ts';
@@ -13,9 +15,17 @@ import { type Version, versionAt } from './versions.ts';
 /** The answer to a call: the partition's version, and what the query has returned if it ran. */
 export type Answer = readonly [version: number, answer?: unknown];
 
+type OwnQuery = (replica: Replica, input: unknown, run: (call: Call) => Answer) => unknown;
+
 /** The library's own queries. The names of the application's cannot begin with `_`. */
-const ownQueries = new Map<string, (replica: Replica, input: unknown) => unknown>([
+const ownQueries = new Map<string, OwnQuery>([
   ['_version', () => undefined],
+  ['_page', ({ store }, input) => pageOf(store, input)],
+  [
+    '_state',
+    ({ store }, input, run) => [pageOf(store, input), run((input as { call: Call }).call)],
+  ],
+  ['_consumers', ({ store }) => consumersOf(store)],
 ]);
 
 /** Throws what the query throws, or that there is no such query. */
@@ -26,17 +36,17 @@ export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {
   const request = decodeRequest(bytes);
   if (request === undefined) return dataCodec.encode(answerToJson(replica, version, bytes));
   const { call, timeMs } = request;
+  const run = (call: Call): Answer => {
+    const query = version.queries.get(call.name);
+    const { number } = version;
+    if (query === undefined || number < call.firstVersion || number > call.lastVersion)
+      return [number];
+    return [number, read(replica, query, inputAt(call, number), Math.max(logMs, timeMs))];
+  };
   const own = ownQueries.get(call.name);
-  if (own !== undefined) return dataCodec.encode([version.number, own(replica, call.inputs[0])]);
-  const query = version.queries.get(call.name);
-  if (
-    query === undefined ||
-    version.number < call.firstVersion ||
-    version.number > call.lastVersion
-  )
-    return dataCodec.encode([version.number]);
-  const input = inputAt(call, version.number);
-  return dataCodec.encode([version.number, read(replica, query, input, Math.max(logMs, timeMs))]);
+  if (own !== undefined)
+    return dataCodec.encode([version.number, own(replica, call.inputs[0], run)]);
+  return dataCodec.encode(run(call));
 }
 
 /** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */

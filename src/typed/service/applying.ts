@@ -11,6 +11,7 @@ import { causeIn, keptCause } from '../commands/kept-cause.ts';
 import { type Bug, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import type { AnyDefinition } from '../definition.ts';
+import { applyConsumerStep, consumerCall } from '../events/consumers.ts';
 import type { Instance } from '../instance.ts';
 import { commandIn } from './calls.ts';
 import { Context, type Occasion, Refused } from './context.ts';
@@ -88,6 +89,10 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
 
 function applyCall(replica: Replica, version: Version, call: Call, entry: CommittedEntry): unknown {
   const { name, key, firstVersion, lastVersion } = call;
+  if (name === consumerCall) {
+    advance(replica.store, entry);
+    return applyConsumerStep(replica.store, version, call.inputs[0]);
+  }
   const isMeant = firstVersion <= version.number && version.number <= lastVersion;
   if (isMeant && name === '') {
     const data = inputAt(call, version.number) as Uint8Array;
@@ -181,9 +186,11 @@ function runCommand(replica: Replica, occasion: Occasion, run: Run): unknown {
         ? refusalOf(run.name, error)
         : failureAt(step, error, { definition, instance, entry, isUndone: store.isAtomic });
     if (step === 'apply') {
-      const { code, details, cause } = failure.error;
-      const data = encodeValue({ input: run.given(), code, details, cause });
-      addRecord(store, entry.index, { key, kind: 'refusal', name: run.name, data });
+      // The texts of errors differ between releases of Node.js, so none gets into the journal.
+      const facts =
+        error instanceof Refused ? [error.code, failure.error.cause] : ['COMMAND_FAILED'];
+      const data = encodeValue([run.given(), ...facts.filter((fact) => fact !== undefined)]);
+      addRecord(store, occasion, { key, kind: 'refusal', name: run.name, data });
       return failure;
     }
     outcome = failure;
@@ -191,8 +198,7 @@ function runCommand(replica: Replica, occasion: Occasion, run: Run): unknown {
   for (const effect of Context.effectsOf(context) ?? []) {
     if (effect.kind === 'setTimer') store.timers.set(effect.timer);
     else if (effect.kind === 'cancelTimer') store.timers.delete(key, effect.id);
-    else
-      addRecord(store, entry.index, { key, kind: 'event', name: effect.name, data: effect.data });
+    else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
   }
   return outcome;
 }

@@ -8,6 +8,7 @@ import type { ProposalInput } from '../../ports/state-machine.ts';
 import { passes } from '../commands/commands.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import { jsonCodec } from '../data/json-codec.ts';
+import { consumerCall } from '../events/consumers.ts';
 import {
   type Call,
   callType,
@@ -92,6 +93,7 @@ export function commandIn(
 export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
   if (newest.isPlain || entry.type !== callType) return commandIn(newest, entry);
   const { name, inputs } = decodeCall(entry.data);
+  if (name === consumerCall) throw new Error('it is the step of a consumer');
   const input = inputs.at(-1);
   return name === ''
     ? commandIn(newest, { type: commandType, data: input as Uint8Array })
@@ -102,6 +104,7 @@ export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
 export function isFreeing(versions: Versions, entry: ProposalInput): boolean {
   const { commands, definition, isPlain } = versions.newest;
   const name = isPlain || entry.type !== callType ? '' : decodeCall(entry.data).name;
+  if (name === consumerCall) return true;
   if (name !== '') return commands.get(name)?.options?.frees === true;
   return definition.frees?.(commandOf(versions, entry)) ?? false;
 }

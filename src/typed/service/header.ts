@@ -4,6 +4,7 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { firstMarks, isMarks, type Marks, mergedMarks, splitMarks } from '../events/marks.ts';
 
 export interface Header {
   /** The version of the state; 0 until the first entry has chosen one. */
@@ -12,33 +13,32 @@ export interface Header {
   timeMs: number;
   /** Above 0 while the time is ahead of corrected timestamps (`time.ts`). */
   leadMs: number;
-  /** The position of the journal's last record, even if that record is gone. */
-  lastPosition: number;
+  readonly marks: Marks;
 }
 
 export function firstHeader(version = 0): Header {
-  return { version, timeMs: 0, leadMs: 0, lastPosition: 0 };
+  return { version, timeMs: 0, leadMs: 0, marks: firstMarks() };
 }
 
 /** The header of the part in `range`, or with `isRest` of what stays when that part has gone. */
 export function splitHeader(
   header: Header,
-  _part: { readonly range: KeyRange; readonly isRest: boolean },
+  part: { readonly range: KeyRange; readonly isRest: boolean },
 ): Header {
-  return { ...header };
+  return { ...header, marks: splitMarks(header.marks, part) };
 }
 
 /** The header after `target` has taken the keys of `source`. */
 export function mergedHeader(
   target: Header,
   source: Header,
-  _merge: { readonly range: KeyRange; readonly sourceIndex: LogIndex },
+  merge: { readonly range: KeyRange; readonly sourceIndex: LogIndex },
 ): Header {
   return {
     version: Math.max(target.version, source.version),
     timeMs: Math.max(target.timeMs, source.timeMs),
     leadMs: Math.max(target.leadMs, source.leadMs),
-    lastPosition: Math.max(target.lastPosition, source.lastPosition),
+    marks: mergedMarks(target.marks, source.marks, merge),
   };
 }
 
@@ -46,9 +46,8 @@ export function mergedHeader(
 export function checkedHeader(value: unknown): Header {
   const header = value as Header | undefined;
   if (
-    [header?.version, header?.timeMs, header?.leadMs, header?.lastPosition].every(
-      Number.isSafeInteger,
-    )
+    isMarks(header?.marks) &&
+    [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
     return header as Header;
   throw new MalformedBytesError('the header of a service is not valid');

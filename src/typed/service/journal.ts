@@ -1,31 +1,83 @@
-// Records the events and refusals of a partition, and keeps the journal within its bound.
+// Records the events and refusals of a partition, and keeps the journal within the bounds of the
+// partition's version. Every replica drops the same records at the same entry.
 
-import type { LogIndex } from '../../raft/types.ts';
+import { createHash } from 'node:crypto';
+import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
+import type { CommandEntry, JournalBounds } from '../definition.ts';
+import { type Marks, nextPosition, noteDropped } from '../events/marks.ts';
+import { startOf } from '../events/pages.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
+import type { Version } from './versions.ts';
 
-const keptBytesMax = 1_048_576;
+const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216 } as const;
 
-/** What a record counts towards the bound. */
+/** Looking at the oldest record for every new one would cost a database a query each time. */
+const trimPauseMs = 1_000;
+
+/** What a record counts towards the bounds. */
 export function recordBytes({ key, name, data }: JournalRecord): number {
   return 64 + key.length + name.length + data.length;
 }
 
-/** Appends a record of the entry at `_index`. */
 export function addRecord(
   store: ServiceStore,
-  _index: LogIndex,
+  { version, entry }: { readonly version: Version; readonly entry: CommandEntry },
   { key, kind, name, data }: Omit<JournalRecord, 'position' | 'timeMs'>,
 ): void {
-  const { header, journal } = store;
-  header.lastPosition += 1;
-  journal.append({ position: header.lastPosition, key, timeMs: header.timeMs, kind, name, data });
-  if (journal.byteCount <= keptBytesMax) return;
-  let excess = journal.byteCount - 0.875 * keptBytesMax;
+  const { marks, timeMs } = store.header;
+  if (marks.origins.some(({ value }) => value === 0))
+    update(marks.origins, allHashes, (origin) => origin || originOf(entry));
+  trimJournal(store, version);
+  const position = nextPosition(marks, entry.index);
+  store.journal.append({ position, key, timeMs, kind, name, data });
+}
+
+function originOf({ partitionId, index, timestamp }: CommandEntry): number {
+  const seed = ['origin', partitionId, index, timestamp].join();
+  return 1 + createHash('sha256').update(seed).digest().readUInt32BE();
+}
+
+/** Drops the oldest records, as far as the bounds and the consumers allow or demand. */
+export function trimJournal({ header, journal }: ServiceStore, { definition }: Version): void {
+  const { marks, timeMs } = header;
+  const { keptMs, keptBytes, bytesMax } = boundsOf(definition.journal);
+  let { byteCount } = journal;
+  const isFull = byteCount > bytesMax;
+  if (!isFull && (byteCount <= keptBytes || timeMs < marks.trimAtMs)) return;
+  marks.trimAtMs = timeMs + Math.min(keptMs, trimPauseMs);
+  const roomBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
+  const heldAfter = heldPosition(marks);
+  const last = { event: 0, refusal: 0 };
   let through = 0;
   for (const record of journal.after(0)) {
+    const isWanted =
+      byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
+    if (isWanted && byteCount <= roomBytes && record.position > through) break;
     through = record.position;
-    excess -= recordBytes(record);
-    if (excess <= 0) break;
+    last[record.kind] = through;
+    byteCount -= recordBytes(record);
   }
+  if (through === 0) return;
   journal.dropThrough(through);
+  noteDropped(marks.droppedEvents, allHashes, last.event);
+  noteDropped(marks.droppedRefusals, allHashes, last.refusal);
+  marks.leaps = marks.leaps.filter((leap) => leap.through > last.event);
+}
+
+function boundsOf(given: JournalBounds = {}): Required<JournalBounds> {
+  const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = given;
+  const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = given;
+  return { keptMs, keptBytes, bytesMax };
+}
+
+/** The records above this position are held. A consumer that has lost events holds none. */
+function heldPosition(marks: Marks): number {
+  let lowest = Number.POSITIVE_INFINITY;
+  for (const { positions } of marks.consumers)
+    for (const { value, ...range } of piecesOf(positions)) {
+      if (value === 0) continue;
+      const start = startOf(marks, { range, positions, from: 'first', refusals: false });
+      if (typeof start !== 'string') lowest = Math.min(lowest, start.lowest);
+    }
+  return lowest;
 }

@@ -3,7 +3,7 @@
 
 import type { ProposalInput, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { CommandEntry, SharedDefinition } from '../definition.ts';
+import type { CommandEntry, JournalBounds, SharedDefinition } from '../definition.ts';
 import type { CommandContext, EventSchemas, QueryContext, Refusal } from './operations.ts';
 import type { Schema } from './schema.ts';
 
@@ -31,6 +31,8 @@ export interface ServiceDefinition<
   readonly queries?: Queries & ServiceQueries<NoInfer<State>>;
   /** The events that commands may emit. Their schemas give the types, and are not run. */
   readonly events?: Events & EventSchemas;
+  /** How long subscribers can read events and refusals. */
+  readonly journal?: JournalBounds;
   /** Serves the callers of an earlier version that had no `commands`. */
   readonly apply?: (state: State, command: Command, entry: CommandEntry) => Result;
 }

@@ -7,6 +7,7 @@ import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
+import { eventMethods } from '../../node/services/events/methods.ts';
 import { keysByMachine } from '../../node/services/routing/machine-keys.ts';
 import { machineMethods } from '../../node/services/routing/machine-methods.ts';
 import { serviceHandle } from '../../node/services/routing/service-handles.ts';
@@ -89,6 +90,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
       machines.noteIndex(id, position.index);
       return position;
     },
+    ...eventMethods(() => owner),
     service: (machine) => serviceHandle(owner, machine) as never,
     ...machineMethods(() => owner, settings, {
       route: (key) => routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting)),
@@ -147,6 +149,8 @@ export function nodeProxy(parts: Parts): KommanderNode {
     isMerged: (id) => isMerged(view.map(), id),
     timeMs: () => Math.floor(parts.settings.clock.wallMs()),
     indexOf: (id) => replicaOf(id).index,
+    timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
+    awaitEntry: (...given) => thread.call('awaitEntry', given),
     keysOf: keysByMachine({
       settings,
       map: () => view.map(),

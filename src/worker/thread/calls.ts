@@ -7,6 +7,7 @@ import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
+import { awaitEntry } from '../../node/services/feed/feed.ts';
 import { routeAt } from '../../node/services/routing/route.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
@@ -83,6 +84,7 @@ function methodsOf(parts: Parts): Methods {
         (id) => channel.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
         options,
       ),
+    awaitEntry: (...given) => awaitEntry(host.services, ...given),
     queryByKey: (hash, request, options) => routeAt(host.services, hash).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
       const onMove = (move: KeyMove): void => channel.tell(sink.put, move);

@@ -15,7 +15,7 @@ import {
   stepIn,
   storedFrom,
 } from '../../replica/index.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/index.ts';
+import type { FeedEntry, FeedOptions, KeyMove, WaitOptions } from '../../shared/index.ts';
 import {
   aborted,
   applicationEntries,
@@ -59,6 +59,18 @@ export async function* feedOf(
       if (step.kind === 'seal') return;
     }
   }
+}
+
+/** Waits as a feed does for the entry that is stored at `index`. @throws as `entries` */
+export async function awaitEntry(
+  services: Services,
+  partitionId: PartitionId,
+  index: LogIndex,
+  options: WaitOptions,
+): Promise<void> {
+  const peer = services.replicas.partitions.get(partitionId)?.leadership.found;
+  const cursor: Cursor = { partitionId, options, nextIndex: index, peer };
+  while ((await nextPage(services, cursor)).length === 0);
 }
 
 /**

@@ -175,12 +175,13 @@ export async function ask(
   route: Route,
   call: Call,
   options: ReadOptions,
-): Promise<{ readonly partitionId: PartitionId; readonly answer: Answer }> {
+): Promise<{ readonly partitionId: PartitionId; readonly index: number; readonly answer: Answer }> {
   const request = valid(() => encodeRequest(call, owner.timeMs()));
-  const { partitionId, answer } = await route.query(request, options);
+  const { partitionId, index, answer } = await route.query(request, options);
   const machine = owner.isMerged(partitionId) ? undefined : owner.machineOf(partitionId);
   return {
     partitionId,
+    index,
     answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as Answer,
   };
 }

@@ -3,6 +3,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
+import type { Clock } from '../../../ports/clock.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -43,6 +44,10 @@ export interface Owner {
   readonly indexOf: (partitionId: PartitionId) => LogIndex;
   /** The node's time in milliseconds since 1970. */
   readonly timeMs: () => number;
+  /** The node's clock, and the default timeout of a call. */
+  readonly timing: { readonly clock: Clock; readonly attemptMs: number };
+  /** Waits until some replica has applied this entry. @throws as `entries` */
+  readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;
   /** @throws INVALID_ARGUMENT this node was not given the machine */
   readonly keysOf: (machine: object) => MachineKeys;
 }

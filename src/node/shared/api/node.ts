@@ -25,6 +25,7 @@ import type {
 } from './calls.ts';
 import type { ComparisonMethods } from './comparison.ts';
 import type { DiagnosisMethods } from './diagnosis.ts';
+import type { EventMethods } from './events.ts';
 import type { FeedMethods, KeyMove } from './feed.ts';
 import type { PartitionMethods } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
@@ -255,6 +256,7 @@ export interface KommanderNode
     ComparisonMethods,
     MetricMethods,
     ServiceMethods,
+    EventMethods,
     TicketMethods {
   readonly nodeId: NodeId;
 

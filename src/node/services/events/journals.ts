@@ -1,0 +1,131 @@
+// The calls of one subscription to the partitions of its machine. An answer counts only for the
+// range that this node's map had both before and after the call. Errors that may pass are retried
+// until the timeout.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { SpanRange } from '../../../base/hash-spans.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { resultOf } from '../../../typed/commands/outcome.ts';
+import { type ConsumerStep, consumerCall } from '../../../typed/events/consumers.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
+import type { ReadOptions, WaitOptions } from '../../shared/index.ts';
+import { waited } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import { ask, type ServiceAccess } from '../routing/service-handles.ts';
+
+export const retryPauseMs = 100;
+
+/** Partitions that are called at the same time. */
+const callCountMax = 32;
+
+export class Journals {
+  readonly access: ServiceAccess;
+  readonly #limits: WaitOptions & { readonly timeoutMs: number };
+  /** Entries that are known to be committed. A replica without them is not believed. */
+  readonly #knownIndexes = new Map<PartitionId, LogIndex>();
+
+  constructor(access: ServiceAccess, limits: WaitOptions & { readonly timeoutMs: number }) {
+    this.access = access;
+    this.#limits = limits;
+  }
+
+  isCurrent({ partitionId, rangeVersion }: MachineRange): boolean {
+    const now = this.access.keys.ranges().find((each) => each.partitionId === partitionId);
+    return now?.rangeVersion === rangeVersion;
+  }
+
+  /**
+   * Calls `visit` for the partitions that have hashes of `range`, and again for those that a split
+   * or merge has changed meanwhile.
+   */
+  async forEach(range: SpanRange, visit: (part: MachineRange) => Promise<unknown>): Promise<void> {
+    const { keys } = this.access;
+    await keys.whenPlaced(this.#limits);
+    const visited = new Set<string>();
+    const nameOf = (part: MachineRange): string => `${part.partitionId} ${part.rangeVersion}`;
+    for (;;) {
+      const parts = keys
+        .ranges()
+        .filter(({ fromHash, endHash }) => fromHash < range.endHash && range.fromHash < endHash)
+        .filter((part) => !visited.has(nameOf(part)))
+        .slice(0, callCountMax);
+      if (parts.length === 0) return;
+      for (const part of parts) visited.add(nameOf(part));
+      await Promise.all(parts.map(visit));
+    }
+  }
+
+  /**
+   * Runs one of the library's own queries; undefined if the range has changed. A local read does
+   * not wake the partition.
+   */
+  async read<Value>(
+    range: MachineRange,
+    query: { readonly name: string; readonly input?: unknown },
+    consistency: 'local' | 'linearizable',
+  ): Promise<{ readonly value: Value; readonly index: LogIndex } | undefined> {
+    const { access } = this;
+    const route = access.keys.routeAt(range.fromHash);
+    const call = this.#callOf(query.name, query.input);
+    const { answer, index } = await this.#patiently((limits) =>
+      ask(access, route, call, { ...limits, consistency } as ReadOptions),
+    );
+    if (!this.isCurrent(range)) return undefined;
+    if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
+      return await this.read(range, query, 'linearizable');
+    return { value: answer[1] as Value, index };
+  }
+
+  /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION */
+  async write(range: MachineRange, step: ConsumerStep): Promise<void> {
+    const route = this.access.keys.routeAt(range.fromHash);
+    const data = encodeCall(this.#callOf(consumerCall, step));
+    await this.#patiently(async (limits) => {
+      // A plain version takes the entry for a command that it cannot decode.
+      await this.#checkVersion(range, limits);
+      const { partitionId, index, result } = await route.replicate(callType, data, limits);
+      this.noteIndex(partitionId, index);
+      resultOf(result);
+    });
+  }
+
+  noteIndex(partitionId: PartitionId, index: LogIndex): void {
+    this.#knownIndexes.set(partitionId, Math.max(index, this.#knownIndexes.get(partitionId) ?? 0));
+  }
+
+  async #checkVersion({ fromHash }: MachineRange, limits: WaitOptions): Promise<void> {
+    const { access } = this;
+    const route = access.keys.routeAt(fromHash);
+    if (!access.versions.oldest.isPlain || access.switched.has(route.partitionId)) return;
+    const { partitionId, answer } = await ask(access, route, this.#callOf('_version'), limits);
+    if (answer[0] === 1)
+      throw versionFailure({ command: 'subscribe', partitionId, version: 1 }).toError(false);
+  }
+
+  #callOf(name: string, input?: unknown): Call {
+    const { oldest, newest } = this.access.versions;
+    const firstVersion = oldest.number;
+    return { name, key: '', firstVersion, lastVersion: newest.number, inputs: [input] };
+  }
+
+  async #patiently<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
+    const { clock, attemptMs } = this.access.owner.timing;
+    const { signal } = this.#limits;
+    const deadlineMs = clock.monotonicMs() + this.#limits.timeoutMs;
+    for (;;) {
+      const restMs = Math.max(1, Math.floor(deadlineMs - clock.monotonicMs()));
+      try {
+        return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
+      } catch (error) {
+        const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
+        if (!mayPass || signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs)
+          throw error;
+      }
+      await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+        clock.setTimer(retryPauseMs, () => wait.succeed());
+      });
+    }
+  }
+}

@@ -1,0 +1,56 @@
+// The methods of a node for events. They need only an `Owner`, and so work in either thread.
+
+import { allHashes } from '../../../base/hash-spans.ts';
+import { isName } from '../../../base/option-table.ts';
+import type { ConsumerProgress } from '../../../typed/events/consumers.ts';
+import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
+import { badArgument, checkedOptions } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import { accessTo } from '../routing/service-handles.ts';
+import type { Owner } from '../routing/typed-handles.ts';
+import { Journals } from './journals.ts';
+import { subscriptionSettings } from './subscribe-options.ts';
+import { itemsOf } from './subscription.ts';
+
+/** @param ownerOf is not called before the node is complete */
+export function eventMethods(ownerOf: () => Owner): EventMethods {
+  let subscriptionCount = 0;
+  async function* subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
+    const owner = ownerOf();
+    const access = accessTo(owner, machine);
+    const runner = `${owner.node.nodeId} ${owner.timeMs()} ${++subscriptionCount}`;
+    yield* itemsOf(access, await subscriptionSettings(access.versions, options), runner);
+  }
+  function journalsOf(machine: unknown, options: WaitOptions | undefined): Journals {
+    const owner = ownerOf();
+    const { timeoutMs = owner.timing.attemptMs, signal } = checkedOptions(options);
+    if (!(timeoutMs >= 1)) throw badArgument('timeoutMs', timeoutMs);
+    return new Journals(accessTo(owner, machine), { timeoutMs, ...(signal && { signal }) });
+  }
+  return {
+    subscribe: subscribe as EventMethods['subscribe'],
+    async consumers(machine, options) {
+      const journals = journalsOf(machine, options);
+      const parts = new Map<MachineRange, ConsumerProgress[]>();
+      await journals.forEach(allHashes, async (range) => {
+        const query = { name: '_consumers' };
+        const read = await journals.read<ConsumerProgress[]>(range, query, 'linearizable');
+        parts.set(range, read?.value ?? []);
+      });
+      const all = [...parts].flatMap(([range, part]) => (journals.isCurrent(range) ? part : []));
+      return Array.from(
+        Map.groupBy(all, ({ name }) => name),
+        ([name, own]) => ({
+          name,
+          pendingSinceMs: own.flatMap((it) => it.pendingSinceMs ?? []).sort((a, b) => a - b)[0],
+          isOvertaken: own.some(({ isOvertaken }) => isOvertaken),
+        }),
+      ).sort((one, other) => (one.name < other.name ? -1 : 1));
+    },
+    async removeConsumer(machine, name, options) {
+      if (!isName(name)) throw badArgument('name', name);
+      const journals = journalsOf(machine, options);
+      await journals.forEach(allHashes, (range) => journals.write(range, { kind: 'remove', name }));
+    },
+  };
+}

@@ -1,0 +1,96 @@
+// Checks the options of a subscription, and those that exclude each other.
+
+import { invalidOption } from '../../../base/errors.ts';
+import { piecesOf } from '../../../base/hash-spans.ts';
+import { aFlag, aName, settingsOf, timerMsMax } from '../../../base/option-table.ts';
+import { isObject } from '../../../base/plain-object.ts';
+import { leaseMsMax } from '../../../typed/events/consumers.ts';
+import { type Beginning, beginnings } from '../../../typed/events/pages.ts';
+import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import type { Call } from '../../../typed/service/formats.ts';
+import { parsed } from '../../../typed/service/schema.ts';
+import type { Versions } from '../../../typed/service/versions.ts';
+import type { SubscribeOptions } from '../../shared/index.ts';
+import { checkedOptions } from '../../shared/index.ts';
+import { type Cursor, emptyCursor, parseCursor } from './cursor.ts';
+
+export const defaultTimeoutMs = 60_000;
+const defaultLeaseMs = 30_000;
+
+export interface SubscriptionSettings {
+  readonly cursor: Cursor;
+  readonly from: Beginning;
+  /** The query whose answers come first. */
+  readonly state: Call | undefined;
+  readonly refusals: boolean;
+  readonly consumer: string | undefined;
+  readonly hold: string | undefined;
+  readonly leaseMs: number;
+  readonly limits: { readonly timeoutMs: number; readonly signal?: AbortSignal };
+}
+
+const table = {
+  after: {
+    expected: 'a cursor',
+    accepts: (it: unknown) => typeof it === 'string',
+    allowsNull: true,
+  },
+  from: {
+    expected: `${beginnings.join(', ')}, or { query, input }`,
+    accepts: (it: unknown) => beginnings.includes(it as Beginning) || isObject(it),
+  },
+  refusals: aFlag,
+  consumer: aName,
+  leaseMs: { min: 1_000, max: leaseMsMax },
+  hold: aName,
+  timeoutMs: { min: 1, max: timerMsMax },
+  signal: { expected: 'an AbortSignal', accepts: isObject, allowsNull: true },
+};
+
+/** @throws INVALID_OPTION, INVALID_ARGUMENT */
+export async function subscriptionSettings(
+  versions: Versions,
+  given: SubscribeOptions | undefined,
+): Promise<SubscriptionSettings> {
+  const scope = { owner: 'a subscription' };
+  const options = settingsOf<SubscribeOptions>(table as never, checkedOptions(given), scope);
+  const { after, from = 'first', refusals = false, consumer, hold, leaseMs, signal } = options;
+  const isFromState = typeof from !== 'string';
+  if (consumer !== undefined && (hold !== undefined || isFromState || 'after' in Object(given)))
+    throw invalidOption(
+      'consumer',
+      'keeps the position in the cluster, and cannot be given with after, hold or a query; if you store the cursor, use hold',
+    );
+  if (consumer === undefined && leaseMs !== undefined)
+    throw invalidOption('leaseMs', 'needs consumer');
+  const cursor = after === undefined ? emptyCursor() : parseCursor(after);
+  if (after !== undefined && !isFromState && piecesOf(cursor.positions).some((it) => !it.value))
+    throw invalidOption('from', 'must name the query, because the cursor is amid its answers');
+  return {
+    cursor,
+    from: isFromState ? 'now' : from,
+    state: isFromState ? await stateCall(versions, from) : undefined,
+    refusals,
+    consumer,
+    hold,
+    leaseMs: leaseMs ?? defaultLeaseMs,
+    limits: { timeoutMs: options.timeoutMs ?? defaultTimeoutMs, ...(signal && { signal }) },
+  };
+}
+
+async function stateCall(
+  versions: Versions,
+  { query: name, input }: { readonly query: string; readonly input?: unknown },
+): Promise<Call> {
+  const { queries, number: lastVersion } = versions.newest;
+  const query = queries.get(name);
+  if (query === undefined || query.options?.key !== undefined)
+    throw invalidOption('from', 'must name a query of the machine that has no key');
+  try {
+    const { value } = await parsed(query.options?.input, input);
+    const firstVersion = sameSince(versions, 'queries', name);
+    return { name, key: '', firstVersion, lastVersion, inputs: [value] };
+  } catch (cause) {
+    throw refusedArgument('input', cause);
+  }
+}

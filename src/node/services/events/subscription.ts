@@ -1,0 +1,318 @@
+// One subscription. It is a cursor and one page, and reads the next page when its subscriber has
+// taken the last item, so a slow subscriber only falls behind in the journal. The records of a key
+// are in one journal at a time, in order; that is all that splits and merges need.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import {
+  advance,
+  allHashes,
+  evenSpans,
+  only,
+  overlay,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+  spanAt,
+  update,
+} from '../../../base/hash-spans.ts';
+import { nextTurn } from '../../../base/sleep.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { causeIn } from '../../../typed/commands/kept-cause.ts';
+import { cursorGone } from '../../../typed/events/consumers.ts';
+import { passLeaps } from '../../../typed/events/marks.ts';
+import type { Loss, Page, PageRequest } from '../../../typed/events/pages.ts';
+import type { Answer } from '../../../typed/service/answering.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { type Call, decodeValue } from '../../../typed/service/formats.ts';
+import type { JournalRecord } from '../../../typed/service/store.ts';
+import { aborted } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+import { Alarms } from './alarms.ts';
+import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
+import { Journals, retryPauseMs } from './journals.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+
+/** A named consumer acknowledges at least this often, between two items. */
+const turnMsMax = 1_000;
+
+interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
+  readonly access: ServiceAccess;
+  readonly journals: Journals;
+  readonly alarms: Alarms;
+  /** Tells this subscription from others of its consumer. */
+  readonly runner: string;
+  /** Invariant: the items so far are exactly the records up to these positions. */
+  cursor: Cursor;
+  /** 1 for hashes that begin at the oldest record and have not been read, and so can miss none. */
+  readonly unbound: Spans;
+}
+
+interface ReadPage extends Page {
+  readonly range: MachineRange;
+  readonly index: LogIndex;
+}
+
+/** As `EventMethods.subscribe`. */
+export async function* itemsOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): AsyncGenerator<object, void> {
+  const journals = new Journals(access, settings.limits);
+  const alarms = new Alarms(journals, settings.limits.timeoutMs);
+  const subscription = { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
+  try {
+    await begin(subscription);
+    if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
+    for (;;) {
+      const range = await alarms.next(settings.limits.signal);
+      // Local answers never wait, and many of them in a row would block the node.
+      await nextTurn(access.owner.timing.clock);
+      yield* turnItems(subscription, range);
+    }
+  } finally {
+    alarms.close();
+  }
+}
+
+/** Fixes the positions of all partitions, so that a cursor is refused before the first item. */
+async function begin(subscription: Subscription): Promise<void> {
+  const { journals, cursor, consumer, from, refusals, state } = subscription;
+  if (from === 'oldest' && consumer === undefined)
+    overlay(subscription.unbound, allHashes, cursor.positions, (_old, at) => (at === 0 ? 1 : 0));
+  const unopened: MachineRange[] = [];
+  await journals.forEach(allHashes, async (range) => {
+    const page = await readPage(subscription, range, 'probe');
+    if (page === undefined || (state !== undefined && !hasBegun(cursor, range))) return;
+    adopt(subscription, page);
+    if (page.claims === undefined) unopened.push(range);
+  });
+  await openHold(subscription);
+  if (consumer !== undefined && unopened.length > 0) {
+    const step = { kind: 'open', name: consumer, isHold: false, from, refusals } as const;
+    await journals.forEach(allHashes, (range) =>
+      journals.write(range, { ...step, range, positions: evenSpans(0) }),
+    );
+  }
+}
+
+/** Hashes whose state is yet to come are held from now on. */
+async function openHold(subscription: Subscription): Promise<void> {
+  const { journals, hold: name, from, refusals } = subscription;
+  if (name === undefined) return;
+  await journals.forEach(allHashes, (range) => {
+    const positions = requested(subscription, range);
+    return journals.write(range, {
+      kind: 'open',
+      name,
+      isHold: true,
+      range,
+      positions,
+      from,
+      refusals,
+    });
+  });
+}
+
+function hasBegun({ positions }: Cursor, range: SpanRange): boolean {
+  return piecesOf(positions, range).every(({ value }) => value > 0);
+}
+
+function requested({ cursor, unbound }: Subscription, range: SpanRange): Spans {
+  const positions = only(cursor.positions, range);
+  overlay(positions, range, unbound, (at, isUnbound) => (isUnbound ? 0 : at));
+  return positions;
+}
+
+function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolean): PageRequest {
+  const { cursor, from, refusals, consumer } = subscription;
+  const positions = consumer === undefined ? requested(subscription, range) : evenSpans(0);
+  const origins = only(cursor.origins, range);
+  return { range, positions, origins, from, refusals, consumer, isProbe };
+}
+
+/** Undefined if the range has changed. @throws CURSOR_GONE */
+async function readPage(
+  subscription: Subscription,
+  range: MachineRange,
+  kind: 'probe' | 'records',
+): Promise<ReadPage | undefined> {
+  const { journals, consumer, cursor, from } = subscription;
+  const query = { name: '_page', input: requestOf(subscription, range, kind === 'probe') };
+  // The present must include every write that was acknowledged before.
+  const isPresent = kind === 'probe' && from === 'now' && !hasBegun(cursor, range);
+  let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
+  const isOdd = (page: Page | Loss): boolean =>
+    typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
+  // This replica may only be behind the one that has given the position.
+  if (read !== undefined && isOdd(read.value))
+    read = await journals.read(range, query, 'linearizable');
+  if (read === undefined) return undefined;
+  const { value: page, index } = read;
+  if (typeof page === 'string') throw cursorGone(page, consumer).toError(false);
+  if (kind === 'records' && isOdd(page)) throw cursorGone('removed', consumer).toError(false);
+  return { ...page, range, index };
+}
+
+function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
+  overlay(cursor.positions, page.range, page.positions);
+  overlay(cursor.origins, page.range, page.origins);
+}
+
+/** One item for each partition that has no position yet. */
+async function* stateItems(subscription: Subscription, call: Call): AsyncGenerator<object, void> {
+  const { access, journals } = subscription;
+  const isUntouched = (range: SpanRange): boolean =>
+    piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
+  for (;;) {
+    const range = access.keys.ranges().find((each) => !hasBegun(subscription.cursor, each));
+    if (range === undefined) return;
+    // After a merge, the answer would repeat keys that an earlier part has had.
+    if (!isUntouched(range)) subscription.cursor = emptyCursor();
+    const input = { ...requestOf(subscription, range, true), call };
+    const read = await journals.read<[Page, Answer]>(
+      range,
+      { name: '_state', input },
+      'linearizable',
+    );
+    if (read === undefined) continue;
+    const [page, [version, ...answers]] = read.value;
+    const { partitionId } = range;
+    if (answers.length === 0)
+      throw versionFailure({ command: call.name, partitionId, version }).toError(false);
+    const state = { answer: answers[0], isFirst: isUntouched(allHashes) };
+    adopt(subscription, { ...page, range });
+    yield { state, cursor: formatCursor(subscription.cursor) };
+  }
+}
+
+/** The items of one page of a partition. */
+async function* turnItems(
+  subscription: Subscription,
+  range: MachineRange,
+): AsyncGenerator<object, void> {
+  const { access, alarms, consumer, hold, cursor, leaseMs, limits } = subscription;
+  const { clock } = access.owner.timing;
+  const sinceMs = clock.monotonicMs();
+  let page = await readPage(subscription, range, 'records');
+  const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
+  if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
+  else if (page === undefined) alarms.ring(range);
+  if (page === undefined) return;
+  adopt(subscription, page);
+  update(subscription.unbound, range, () => 0);
+  const name = consumer ?? hold;
+  const turnMs = consumer === undefined ? Infinity : Math.min(turnMsMax, leaseMs / 3);
+  let [done, isEnding] = [page.positions, true];
+  try {
+    for (const item of pageItems(subscription, page)) {
+      if (limits.signal?.aborted) throw aborted(limits.signal, false);
+      yield item;
+      if (name !== undefined) done = only(cursor.positions, range);
+      if (clock.monotonicMs() - sinceMs < turnMs) continue;
+      isEnding = false;
+      return alarms.ring(range);
+    }
+    [done, isEnding] = [only(cursor.positions, range), false];
+    if (page.isLast) alarms.ringAfter(range, page.index);
+    else alarms.ring(range);
+  } finally {
+    const isFurther = JSON.stringify(done) !== JSON.stringify(page.positions);
+    if (name !== undefined && (isClaimed || isFurther))
+      await acknowledge(subscription, { name, range, positions: done, isEnding });
+  }
+}
+
+/** The page as it is once this subscription has the claim; undefined if it must wait. */
+async function claimed(
+  subscription: Subscription,
+  name: string,
+  first: ReadPage,
+): Promise<ReadPage | undefined> {
+  const { access, journals, alarms, runner, leaseMs } = subscription;
+  const { range } = first;
+  const busyMs = ({ claims = [], timeMs }: Page): number => {
+    const others = claims.filter((claim) => claim.runner !== runner);
+    return (
+      Math.max(...others.map(({ untilMs }) => untilMs)) - Math.max(timeMs, access.owner.timeMs())
+    );
+  };
+  let page: ReadPage | undefined = first;
+  if (busyMs(first) <= 0) {
+    await journals.write(range, { kind: 'claim', name, runner, leaseMs });
+    page = await readPage(subscription, range, 'records');
+    const [claim, other] = page?.claims ?? [];
+    if (page && claim?.runner === runner && !other && claim.untilMs > page.timeMs) return page;
+  }
+  if (page === undefined) {
+    await acknowledge(subscription, { name, range, positions: evenSpans(0), isEnding: false });
+    alarms.ring(range);
+    return undefined;
+  }
+  // After a merge, two runners may each have a claim, and would wait for each other.
+  if (page.claims?.some((claim) => claim.runner === runner))
+    await acknowledge(subscription, { name, range, positions: evenSpans(0), isEnding: false });
+  alarms.ringIn(range, Math.max(retryPauseMs, busyMs(page)));
+  alarms.ringAfter(range, page.index);
+  return undefined;
+}
+
+interface Progress {
+  readonly name: string;
+  readonly range: SpanRange;
+  readonly positions: Spans;
+  /** The subscription ends. It makes one attempt, and without success its items come again. */
+  readonly isEnding: boolean;
+}
+
+async function acknowledge(subscription: Subscription, progress: Progress): Promise<void> {
+  const { access, runner } = subscription;
+  const { name, range, positions, isEnding } = progress;
+  const { attemptMs } = access.owner.timing;
+  const last = new Journals(access, { timeoutMs: attemptMs });
+  const send = (journals: Journals): Promise<void> =>
+    journals.forEach(range, (part) =>
+      journals.write(part, { kind: 'acknowledge', name, runner, positions }),
+    );
+  const sendLast = (): Promise<void> =>
+    send(last).catch((error: unknown) => {
+      if (!isKommanderError(error)) throw error;
+    });
+  if (isEnding) return await sendLast();
+  try {
+    await send(subscription.journals);
+  } catch (error) {
+    if (isKommanderError(error, 'ABORTED')) await sendLast();
+    throw error;
+  }
+}
+
+/** Moves the cursor to each item before it gives that item, and then to the end of the page. */
+function* pageItems({ access, cursor }: Subscription, page: ReadPage): Generator<object, void> {
+  const { positions, origins } = cursor;
+  const { range, records } = page;
+  const pass = (hashes: SpanRange, position: number): void => {
+    advance(positions, hashes, position);
+    passLeaps(positions, page.leaps);
+  };
+  for (const [at, record] of records.entries()) {
+    const { key, position } = record;
+    const hash = access.keys.hashOf(key);
+    const isNew = position > spanAt(positions, hash).value;
+    // Records from both sides of a merge may share a position, but never a hash too.
+    const isShared = records[at + 1]?.position === position;
+    pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
+    if (!isNew || hash < range.fromHash || hash >= range.endHash) continue;
+    const id = [spanAt(origins, hash).value, hash, position].map((it) => it.toString(36)).join('-');
+    yield { ...contentOf(record, id), cursor: formatCursor(cursor) };
+  }
+  pass(range, page.through);
+}
+
+function contentOf({ kind, name, key, timeMs, data }: JournalRecord, id: string): object {
+  if (kind === 'event') return { event: { name, data: decodeValue(data), key, timeMs, id } };
+  const [input, refusal, details] = decodeValue(data) as [string, string, unknown];
+  const facts = { command: name, input: decodeValue(input), refusal, details: causeIn(details) };
+  return { refused: { ...facts, key, timeMs, id } };
+}

@@ -1,0 +1,218 @@
+// What a partition knows of its journal besides the records, and what splits and merges make of
+// that (docs/internals/sessions-and-feeds.md#journals-and-cursors). Nearly all of it is kept by
+// hash, because the keys of one partition may have come from several others.
+
+import {
+  allHashes,
+  evenSpans,
+  isRange,
+  isSpans,
+  isWhole,
+  only,
+  overlay,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+  update,
+} from '../../base/hash-spans.ts';
+import type { LogIndex } from '../../raft/types.ts';
+
+/** The position before the first record. In spans, 0 stands for no position. */
+export const firstPosition = 1;
+
+/** No record and no cursor of these hashes has a position between the two. */
+export interface Leap extends SpanRange {
+  readonly after: number;
+  readonly through: number;
+}
+
+/** The right of one subscription to deliver a partition's records to a consumer. */
+export interface Claim {
+  readonly runner: string;
+  readonly untilMs: number;
+}
+
+export interface Consumer {
+  readonly name: string;
+  /** Its subscriber stores the cursor, and the positions here only hold the journal. */
+  readonly isHold: boolean;
+  /** The acknowledged positions. */
+  readonly positions: Spans;
+  /** Several only after a merge. */
+  claims: Claim[];
+}
+
+export interface Marks {
+  /** No record has a higher position, and every later one has. */
+  lastPosition: number;
+  /** The journal is not trimmed before this time, unless it is full. */
+  trimAtMs: number;
+  /** A random number that tells histories apart; 0 before the first record. */
+  readonly origins: Spans;
+  /** The position of the last event that was dropped; 0 for hashes that a split has taken. */
+  readonly droppedEvents: Spans;
+  readonly droppedRefusals: Spans;
+  /** Ascending by `through`. */
+  leaps: Leap[];
+  /** Ascending by name. */
+  consumers: Consumer[];
+}
+
+export const leapCountMax = 256;
+
+/**
+ * Log indexes skip at least twice this many in a restore or recovery. Positions follow them, so
+ * that those of a lost history are never used again.
+ */
+const gapLengthMin = 2 ** 39;
+
+export function firstMarks(): Marks {
+  return {
+    lastPosition: firstPosition,
+    trimAtMs: 0,
+    origins: evenSpans(0),
+    droppedEvents: evenSpans(firstPosition),
+    droppedRefusals: evenSpans(firstPosition),
+    leaps: [],
+    consumers: [],
+  };
+}
+
+/** The position for a record of the entry at `index`. */
+export function nextPosition(marks: Marks, index: LogIndex): number {
+  if (index - marks.lastPosition >= gapLengthMin) leapTo(marks, index);
+  return ++marks.lastPosition;
+}
+
+function leapTo(marks: Marks, through: number): void {
+  const { lastPosition: after, leaps } = marks;
+  if (through <= after) return;
+  for (const range of ownedRanges(marks)) leaps.push({ ...range, after, through });
+  marks.lastPosition = through;
+  limitLeaps(marks);
+}
+
+/** Without its leap, a cursor could be from a lost history, so it counts as too old. */
+function limitLeaps(marks: Marks): void {
+  for (const leap of marks.leaps.splice(0, marks.leaps.length - leapCountMax))
+    noteDropped(marks.droppedEvents, leap, leap.through);
+}
+
+export function noteDropped(dropped: Spans, range: SpanRange, position: number): void {
+  update(dropped, range, (old) => old && Math.max(old, position));
+}
+
+/** The hashes that no split has taken. A first partition does not know that it began with fewer. */
+export function ownedRanges({ droppedEvents }: Marks, within: SpanRange = allHashes): SpanRange[] {
+  const owned = evenSpans(0);
+  overlay(owned, within, droppedEvents, (_old, value) => Math.sign(value));
+  return piecesOf(owned).flatMap(({ value, ...range }) => (value === 0 ? [] : [range]));
+}
+
+/** Moves the positions that are at or within a leap to its end, which skips no record. */
+export function passLeaps(positions: Spans, leaps: readonly Leap[]): void {
+  for (const leap of leaps)
+    update(positions, leap, (at) => (at >= leap.after ? Math.max(at, leap.through) : at));
+}
+
+/** The marks of the hashes in `range`, or with `isRest` of all others. */
+export function splitMarks(
+  marks: Marks,
+  { range, isRest }: { readonly range: SpanRange; readonly isRest: boolean },
+): Marks {
+  const { fromHash, endHash } = range;
+  const kept = isRest
+    ? [
+        { ...allHashes, endHash: fromHash },
+        { ...allHashes, fromHash: endHash },
+      ]
+    : [range];
+  const cut = (spans: Spans): Spans => {
+    const part = evenSpans(0);
+    for (const each of kept) overlay(part, each, spans);
+    return part;
+  };
+  return {
+    lastPosition: marks.lastPosition,
+    trimAtMs: marks.trimAtMs,
+    origins: only(marks.origins, allHashes),
+    droppedEvents: cut(marks.droppedEvents),
+    droppedRefusals: cut(marks.droppedRefusals),
+    leaps: marks.leaps.flatMap((leap) => kept.flatMap((each) => leapWithin(leap, each))),
+    consumers: marks.consumers.map(({ name, isHold, positions, claims }) => ({
+      name,
+      isHold,
+      positions: cut(positions),
+      claims: claims.map((claim) => ({ ...claim })),
+    })),
+  };
+}
+
+export function leapWithin(leap: Leap, range: SpanRange): Leap[] {
+  const fromHash = Math.max(leap.fromHash, range.fromHash);
+  const endHash = Math.min(leap.endHash, range.endHash);
+  return fromHash < endHash ? [{ ...leap, fromHash, endHash }] : [];
+}
+
+/** The marks after `target` has taken `range` from `source`. A repetition changes nothing. */
+export function mergedMarks(
+  target: Marks,
+  source: Marks,
+  { range, sourceIndex }: { readonly range: SpanRange; readonly sourceIndex: LogIndex },
+): Marks {
+  const marks = splitMarks(target, { range, isRest: true });
+  const other = splitMarks(source, { range, isRest: false });
+  const highest = Math.max(marks.lastPosition, other.lastPosition);
+  // A side that has had no record since a restore has yet to leap over the lost positions.
+  const through = sourceIndex - highest >= gapLengthMin ? sourceIndex : highest;
+  for (const side of [marks, other]) leapTo(side, through);
+  for (const name of ['origins', 'droppedEvents', 'droppedRefusals'] as const)
+    overlay(marks[name], range, other[name]);
+  marks.leaps.push(...other.leaps);
+  marks.leaps.sort((one, next) => one.through - next.through || one.fromHash - next.fromHash);
+  limitLeaps(marks);
+  for (const consumer of other.consumers) {
+    const own = consumerIn(marks, consumer.name);
+    if (own === undefined) addConsumer(marks, consumer);
+    else {
+      overlay(own.positions, range, consumer.positions);
+      own.claims = joinedClaims([...own.claims, ...consumer.claims]);
+    }
+  }
+  return marks;
+}
+
+/** The latest claim of each runner. */
+function joinedClaims(claims: Claim[]): Claim[] {
+  claims.sort((one, next) => one.untilMs - next.untilMs || (one.runner < next.runner ? -1 : 1));
+  return claims.filter(({ runner }, at) => claims.findLastIndex((c) => c.runner === runner) === at);
+}
+
+export function consumerIn({ consumers }: Marks, name: string): Consumer | undefined {
+  return consumers.find((each) => each.name === name);
+}
+
+export function addConsumer({ consumers }: Marks, consumer: Consumer): void {
+  consumers.push(consumer);
+  consumers.sort((one, next) => (one.name < next.name ? -1 : 1));
+}
+
+export function isMarks(value: unknown): value is Marks {
+  const marks = (value ?? {}) as Marks;
+  const isClaim = (claim?: Claim): boolean =>
+    typeof claim?.runner === 'string' && isWhole(claim.untilMs);
+  const isConsumer = (consumer?: Consumer): boolean =>
+    typeof consumer?.name === 'string' &&
+    isSpans(consumer.positions) &&
+    isListOf(consumer.claims, isClaim);
+  return (
+    [marks.lastPosition, marks.trimAtMs].every(isWhole) &&
+    [marks.origins, marks.droppedEvents, marks.droppedRefusals].every(isSpans) &&
+    isListOf(marks.leaps, (leap) => isRange(leap) && [leap.after, leap.through].every(isWhole)) &&
+    isListOf(marks.consumers, isConsumer)
+  );
+}
+
+function isListOf<Item>(list: readonly Item[], isItem: (item: Item) => boolean): boolean {
+  return Array.isArray(list) && Array.from<Item>(list).every(isItem);
+}
