@@ -20,7 +20,7 @@ const developmentId = 'local';
 
 /** @throws INVALID_OPTION */
 export async function withDefaults(given: StartOptions): Promise<NodeOptions> {
-  const { data, secret, security, ...options }: StartOptions = Object(given);
+  const { data, secret, security, ...options } = { ...given };
   checkGiven({ ...directoryOptionTable, ...nodeOptionTable }, options);
   settingsOf(directoryOptionTable, { data, secret, security });
   const place = options.nodeId === undefined ? alone(options) : inCluster(options.nodeId, options);

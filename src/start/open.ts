@@ -34,6 +34,6 @@ export async function openNode(given: StartOptions | NodeOptions): Promise<Komma
 }
 
 function hasAdapters(options: StartOptions | NodeOptions): options is NodeOptions {
-  const given: object = Object(options);
+  const given = { ...options };
   return !('data' in given) && ('wal' in given || 'transport' in given);
 }

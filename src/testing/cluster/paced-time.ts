@@ -38,9 +38,9 @@ export function pacedTime(): PacedTime {
 
   return {
     clock: {
-      monotonicMs: time.monotonicMs,
-      wallMs: time.wallMs,
-      setTimer: time.setTimer,
+      monotonicMs: () => time.monotonicMs(),
+      wallMs: () => time.wallMs(),
+      setTimer: (delayMs, callback) => time.setTimer(delayMs, callback),
       defer(callback) {
         deferredCount += 1;
         systemClock.defer(() => {

@@ -60,7 +60,7 @@ export async function checkMachine<State, Command, Result, Queries>(
   if (typeof machine !== 'function' || machine.definition === undefined)
     throw badArgument('machine', 'it is not a result of defineMachine');
   const definition = machine.definition as unknown as AnyDefinition;
-  const queries = (definition.queries ?? {}) as Readonly<Record<string, Operation>>;
+  const queries = definition.queries ?? {};
   checkArguments(check, queries);
   const specimen = specimenOf(() => machine(1));
   const commands = check.commands.map((command, at): CommittedEntry => {
@@ -81,7 +81,7 @@ export async function checkMachine<State, Command, Result, Queries>(
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
   await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
-  const mistake = await findLateRefusal(definition, replay.entries);
+  const mistake = await findLateRefusal(definition, () => replay.entries());
   if (mistake !== undefined) assert.fail(mistake);
 }
 

@@ -20,7 +20,8 @@ test('a service that uses its context passes, and a timer that repeats itself en
         if (seats > state.free) return context.refuse('SOLD_OUT');
         state.log.push(context.timeMs + context.random());
         context.setTimer('tick', { afterMs: 60_000 }, 'tick');
-        return (state.free -= seats);
+        state.free -= seats;
+        return state.free;
       }),
       tick(_state, _input: undefined, context) {
         times.add(context.timeMs);
@@ -38,7 +39,10 @@ test('a command that changes the state and then fails is found, also behind a ti
   const machine = defineMachine({
     initial,
     commands: {
-      hold: (state, seats: number, { refuse }) => (state.free -= seats) >= 0 || refuse('SOLD_OUT'),
+      hold(state, seats: number, { refuse }) {
+        state.free -= seats;
+        return state.free >= 0 || refuse('SOLD_OUT');
+      },
       later: (_state, seats: number, { setTimer }) => setTimer('', { afterMs: 9 }, 'hold', seats),
       fail(state) {
         state.log.push(1);

@@ -96,7 +96,7 @@ async function applyWatched(
         throw thrown;
       }
     };
-    return [name, Object.assign(watched, command)];
+    return [name, Object.assign(watched, command)] as const;
   });
   const machine = defineMachine({ ...definition, commands: Object.fromEntries(commands) } as never);
   await machine(1).apply(entries);
