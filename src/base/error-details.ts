@@ -158,7 +158,7 @@ export const errorDetailNames = {
   NO_REPLICA: ['partitionId', 'members'],
   NODE_CLOSED: ['nodeId?'],
   REPLICA_STOPPED: ['partitionId', 'evidence?'],
-  APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?'],
+  APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?', 'version?'],
   MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?'],
   DISK_FULL: [
     'path?',

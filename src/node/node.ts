@@ -23,6 +23,7 @@ import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
 import type { Partition, WriteArguments } from './replica/index.ts';
 import {
+  awaitSwitch,
   checkedKey,
   checkedRead,
   checkedWrite,
@@ -243,6 +244,7 @@ export function nodeOf(host: Host): KommanderNode {
     timeMs: () => Math.floor(host.time.steady.wallMs()),
     timing: { clock: host.settings.clock, attemptMs: host.settings.proposalTimeoutMs },
     awaitEntry: (...given) => awaitEntry(host.services, ...given),
+    awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
     keysOf: keysByMachine({
       settings: host.settings,
       map: () => host.cluster.map,

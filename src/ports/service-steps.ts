@@ -7,6 +7,8 @@ import { type Codec, variant, versioned, whole } from '../base/codec.ts';
 export interface Agenda {
   /** The version of the state; 0 until an entry has chosen one. */
   readonly version: number;
+  /** Whether the state is that of a first version with `apply`, which earlier releases know. */
+  readonly isPlain: boolean;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
@@ -18,12 +20,14 @@ export type ServiceStep =
   /** Migrates the state, unless it has this version or a later one. */
   | { readonly kind: 'switch'; readonly version: number }
   /** Fires the first timers that are due at the time of the entry. */
-  | { readonly kind: 'fire' };
+  | { readonly kind: 'fire' }
+  /** Gives a partition that has had no command the initial state of this version. */
+  | { readonly kind: 'begin'; readonly version: number };
 
 /** The type of the entry. Earlier releases stop at it. */
 export const serviceStepType = '_service';
 
 export const serviceStepCodec: Codec<ServiceStep> = versioned(
   1,
-  variant<ServiceStep>({ switch: { version: whole }, fire: {} }),
+  variant<ServiceStep>({ switch: { version: whole }, fire: {}, begin: { version: whole } }),
 );

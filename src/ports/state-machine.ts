@@ -191,6 +191,11 @@ export interface StateMachine {
    * that the leader appends for them. Other machines leave this method out.
    */
   agenda?(): Agenda | Promise<Agenda>;
+  /**
+   * For a machine with `agenda`: migrates a copy of the state to a later version, and throws what
+   * the switch would throw. No entry is applied meanwhile.
+   */
+  tryVersion?(version: number): void | Promise<void>;
 }
 
 /** One entry to write. */

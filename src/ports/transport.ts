@@ -181,6 +181,8 @@ export interface GenesisItem {
   readonly holdGeneration?: number | undefined;
   /** The sender knows that the cluster has used sessions or tickets. */
   readonly hasLedger?: boolean | undefined;
+  /** The sender knows that the cluster has used typed services. */
+  readonly hasServices?: boolean | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

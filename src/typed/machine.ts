@@ -95,7 +95,7 @@ function stateMachineOf(
     },
   };
   const store: ServiceStore =
-    storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions);
+    storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
   const replica: Replica = { versions, store, instance };
   return {
     ...store.methods,
@@ -132,6 +132,7 @@ function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
   const dueMs = timers.first()?.dueMs;
   return {
     version: header.version,
+    isPlain: header.version === 1 && versions.oldest.isPlain,
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
     dueMs: dueMs && stampMsFor(header, dueMs),

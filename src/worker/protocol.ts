@@ -3,6 +3,7 @@
 
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
+import type { EarlyCall } from '../node/replica/agenda/awaiting.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
 import type { PlainMethods as PlainForms } from '../node/services/routing/machine-methods.ts';
 import type {
@@ -95,6 +96,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
   ): Promise<void>;
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
+  awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;
   backup(sink: Sink<Uint8Array>, options: { readonly signal: AbortSignal }): Promise<void>;
 }
 
@@ -150,6 +152,7 @@ export interface MachineHandlers {
   shapeOf(id: PartitionId, name: string | undefined): Shape | undefined;
   forgetMachine(id: PartitionId): void;
   agenda(id: PartitionId): Agenda | Promise<Agenda>;
+  tryVersion(id: PartitionId, version: number): void | Promise<void>;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
   snapshot(id: PartitionId): Promise<SentSnapshot>;
   restore(id: PartitionId, data: SentState): Promise<void>;

@@ -179,6 +179,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     timeMs: () => 0,
     timing: undefined as never,
     awaitEntry: async () => {},
+    awaitSwitch: async () => {},
     keysOf: () => assert.fail(),
     indexOf: () => 1,
   };

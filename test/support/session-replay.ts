@@ -298,6 +298,7 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
           clusterLevel: undefined,
           holdGeneration: undefined,
           hasLedger: undefined,
+          hasServices: undefined,
         }
       : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));

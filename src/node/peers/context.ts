@@ -22,6 +22,8 @@ export interface Releases {
   clusterLevel: number;
   /** Whether some partition has applied an entry of the ledger, here or on a peer. */
   hasLedger: boolean;
+  /** Whether some partition has a version that a step has chosen, here or on a peer. */
+  hasServices: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

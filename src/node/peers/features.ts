@@ -82,7 +82,9 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   services: {
     generation: 6,
     title: 'typed services',
-    stored: { isUsed: ({ cluster: { map } }) => map.machines.length > 0 },
+    stored: {
+      isUsed: ({ releases, cluster: { map } }) => releases.hasServices || map.machines.length > 0,
+    },
   },
 };
 

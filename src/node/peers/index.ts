@@ -46,6 +46,7 @@ export { Outbox } from './outbox.ts';
 export {
   hearRelease,
   noteLedgerUsed,
+  noteServicesUsed,
   releasesMetadata,
   storedReleases,
   toldRelease,

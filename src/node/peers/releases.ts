@@ -21,6 +21,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     own: { generation: ownGeneration, holdGeneration: opening.settings.holdGeneration },
     clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
     hasLedger: false,
+    hasServices: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -56,12 +57,17 @@ export function toldRelease({
   own,
   clusterLevel,
   hasLedger,
-}: Releases): Pick<GenesisItem, 'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger'> {
+  hasServices,
+}: Releases): Pick<
+  GenesisItem,
+  'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger' | 'hasServices'
+> {
   return {
     level: levelOf(ownGeneration),
     clusterLevel,
     holdGeneration: own.holdGeneration < ownGeneration ? own.holdGeneration : undefined,
     hasLedger: hasLedger || undefined,
+    hasServices: hasServices || undefined,
   };
 }
 
@@ -78,6 +84,7 @@ export function hearRelease(
   const { holdGeneration = generation, mapVersion = 0, clusterLevel = 0 } = item;
   peer.told = { generation, holdGeneration, rosterVersion, mapVersion };
   if (item.hasLedger === true) noteLedgerUsed(peers);
+  if (item.hasServices === true) noteServicesUsed(peers);
   reviewLevel(peers, Math.max(peers.releases.clusterLevel, clusterLevel));
 }
 
@@ -89,4 +96,9 @@ function generationOf({ roster, mapVersion, level = 0 }: GenesisItem): number {
 /** Some partition has applied an entry of the ledger, here or on a peer. */
 export function noteLedgerUsed({ releases }: Peers): void {
   releases.hasLedger = true;
+}
+
+/** Some partition has a version that a step has chosen, here or on a peer. */
+export function noteServicesUsed({ releases }: Peers): void {
+  releases.hasServices = true;
 }

@@ -1,6 +1,7 @@
 // What `replica` offers: to write, read and lead through this node's replicas, to open and drop
 // them, and what the wiring drives.
 
+export { awaitSwitch, type EarlyCall } from './agenda/awaiting.ts';
 export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
 export { askHere, askThere } from './calls/ledger-calls.ts';
 export {

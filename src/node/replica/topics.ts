@@ -1,6 +1,8 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/index.ts';
+import { versionsTopic } from './agenda/survey.ts';
+import { trialTopic } from './agenda/trials.ts';
 import { ledgerTopic } from './calls/ledger-calls.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';
@@ -29,4 +31,6 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   compareTopic,
   shortageTopic,
   progressTopic,
+  versionsTopic,
+  trialTopic,
 ];

@@ -89,6 +89,7 @@ export type {
   UpgradeStatus,
   WayBack,
 } from './api/upgrade.ts';
+export type { MachineVersions, VersionObstacle } from './api/versions.ts';
 export { badArgument } from './bad-argument.ts';
 export {
   checkedHash,

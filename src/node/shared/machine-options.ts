@@ -46,6 +46,38 @@ function isModule(value: object): boolean {
   return Reflect.get(value, Symbol.toStringTag) === 'Module';
 }
 
+export function areVersions(versions: unknown): boolean {
+  if (!isObject(versions) || Symbol.toStringTag in versions || Array.isArray(versions))
+    return false;
+  return Object.values(versions).every(
+    (version) => Number.isSafeInteger(version) && Number(version) >= 1,
+  );
+}
+
+/**
+ * The option `holdVersions`, by the names that partitions have on this node. A hold that would be
+ * ignored is refused, because a switch cannot be undone.
+ *
+ * @throws INVALID_OPTION
+ */
+export function heldVersions(
+  options: MachineOptions,
+  given: NodeOptions['holdVersions'] = {},
+): Map<string, number> {
+  const { stateMachine, machines } = options;
+  const held = new Map<string, number>();
+  for (const [key, version] of Object.entries(given)) {
+    const machine = machines.get(key) ?? (key === 'stateMachine' ? stateMachine : undefined);
+    if (machine === undefined) {
+      const names = [...machines.keys(), ...(stateMachine ? ['stateMachine'] : [])].join(', ');
+      throw invalidOption('holdVersions', `has "${key}", but the machines are: ${names || 'none'}`);
+    }
+    const name = nameOfMachine(options, machine) ?? key;
+    held.set(name, Math.min(version, held.get(name) ?? version));
+  }
+  return held;
+}
+
 /** The name under which the option `machines` has a machine. */
 export function nameOfMachine({ machines }: MachineOptions, machine: unknown): string | undefined {
   for (const [name, each] of machines) if (each === machine) return name;

@@ -27,7 +27,13 @@ import { systemClock } from '../../time/system-clock.ts';
 import { guardedClock } from './adapters.ts';
 import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
-import { areMachines, type MachineOptions, machinesMax } from './machine-options.ts';
+import {
+  areMachines,
+  areVersions,
+  heldVersions,
+  type MachineOptions,
+  machinesMax,
+} from './machine-options.ts';
 import { processGauge } from './memory/process-gauge.ts';
 
 /** All first members, with their endpoints if the list contains them. */
@@ -44,6 +50,7 @@ type CheckedOptions = WithDefaults<
   | 'discovery'
   | 'stateMachine'
   | 'machines'
+  | 'holdVersions'
   | 'evidenceDirectory'
   | 'memoryGauge'
 >;
@@ -52,10 +59,12 @@ type CheckedOptions = WithDefaults<
 export interface NodeSettings
   extends Omit<
     CheckedOptions,
-    'members' | 'machines' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'
+    'members' | 'machines' | 'holdVersions' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'
   > {
   readonly members: FirstMembers | undefined;
   readonly machines: MachineOptions['machines'];
+  /** By the name of the machine, which is `stateMachine` if it has none. */
+  readonly holdVersions: ReadonlyMap<string, number>;
   /** Where to find a cluster besides discovery. Set only with `join` or `bootstrapExpect`. */
   readonly join: readonly Endpoint[] | undefined;
   readonly hasDiscovery: boolean;
@@ -150,6 +159,10 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   sessionMs: servedRows.sessionMs,
   sessionsMax: servedRows.sessionsMax,
   holdGeneration: servedRows.holdGeneration,
+  holdVersions: {
+    expected: 'an object with a version for each name, such as { shows: 1 }',
+    accepts: areVersions,
+  },
   checkpointBytes: servedRows.checkpointBytes,
   checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: usualCheckpoint.entries },
   trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
@@ -199,12 +212,16 @@ export function checkOptions(options: NodeOptions): NodeSettings {
   if (discovery === undefined && bootstrapExpect === 0 && lacksAddresses)
     throw invalidOption('discovery', 'is missing, and neither members nor join has addresses');
   const logger = guardedObserver(checked.logger);
+  const machines = new Map(
+    Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1)),
+  );
   return {
     ...checked,
     members,
     join,
     hasDiscovery: discovery !== undefined,
-    machines: new Map(Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))),
+    machines,
+    holdVersions: heldVersions({ ...checked, machines }, checked.holdVersions),
     labels: checked.labels.toSorted(),
     clock: guardedClock(checked.clock, logger),
     logger,

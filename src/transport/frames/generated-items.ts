@@ -93,6 +93,7 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         clusterLevel,
         holdGeneration: genesis.holdGeneration,
         hasLedger: genesis.hasLedger,
+        hasServices: genesis.hasServices,
       };
     }
     case 'call':

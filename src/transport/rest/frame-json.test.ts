@@ -177,6 +177,7 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     clusterLevel: 1,
     holdGeneration: 4,
     hasLedger: true,
+    hasServices: true,
   },
   call: { kind: 'call', requestId: 72, topic: 'snapshot', bytes: Uint8Array.of(1) },
   callResponse: {

@@ -219,6 +219,7 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
     clusterLevel: optional(number),
     holdGeneration: optional(number),
     hasLedger: optional(flag),
+    hasServices: optional(flag),
   },
   call: { requestId: number, topic: shortText, bytes: base64 },
   callResponse: { requestId: number, bytes: base64, refused, mayHaveCommitted: flag },

@@ -2,11 +2,21 @@
 // contents. In a plain version, the snapshot and the digest are those of the state alone.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
+import { nextTurn } from '../../base/sleep.ts';
 import type { CommittedEntry, MemoryUse, SnapshotData } from '../../ports/state-machine.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { copyOf } from '../data/copy.ts';
 import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
+import type { Instance } from '../instance.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
 import type { JournalRecord, ServiceStore, StoreMethods } from '../service/store.ts';
-import { otherKind, type Version, type Versions, versionAt } from '../service/versions.ts';
+import {
+  otherKind,
+  type Version,
+  type Versions,
+  versionAt,
+  versionsBetween,
+} from '../service/versions.ts';
 import { decodeFocus } from '../state/outline.ts';
 import { codecStore, type StateStore, tableStore } from '../state/state-store.ts';
 import {
@@ -35,6 +45,8 @@ interface Kept {
  * be stored thus fails in the application's first test, and not at its first checkpoint.
  */
 const trialCountMax = 64;
+/** The pieces that the trial of a migration encodes before other work gets its turn. */
+const trialPiecesPerTurn = 8;
 
 export class MemoryStore implements ServiceStore {
   readonly isAtomic = false;
@@ -49,7 +61,7 @@ export class MemoryStore implements ServiceStore {
   #isNew = true;
 
   /** @throws INVALID_OPTION the initial state cannot be stored */
-  constructor(versions: Versions) {
+  constructor(versions: Versions, instance: Pick<Instance<object>, 'checkHeap'> = {}) {
     const { oldest, newest, all } = versions;
     const version = oldest.isPlain ? oldest : newest;
     const isCompared = all.every(({ definition }) => definition.compare !== false);
@@ -63,6 +75,7 @@ export class MemoryStore implements ServiceStore {
       snapshot: () => this.#bytes(this.#contents, 'snapshot'),
       restore: (data) => this.#restore(data),
       memoryUse: () => this.#memoryUse(),
+      tryVersion: (number) => this.#tryVersion(number, instance),
       ...(isCompared && {
         stateDigest: () => this.#digest(),
         stateOutline: (focus) => lettingGo(this.#states.outline(this.state, decodeFocus(focus))),
@@ -124,6 +137,26 @@ export class MemoryStore implements ServiceStore {
     else contents.state = this.#states.first(initialState(version));
     contents.header.version = version.number;
     this.#states.tryOut(contents.state);
+  }
+
+  async #tryVersion(
+    number: number,
+    { checkHeap }: Pick<Instance<object>, 'checkHeap'>,
+  ): Promise<void> {
+    const { header, state } = this.#contents;
+    if (header.version === 0 || header.version >= number) return;
+    const steps = versionsBetween(this.#versions, header.version, number);
+    const { stateCodec } = versionOf(this.#versions, header).definition;
+    const copy = (): object =>
+      stateCodec ? stateCodec.decode(stateCodec.encode(state)) : copyOf(state, checkHeap);
+    const isChanged = steps.some(({ definition }) => definition.migrate !== undefined);
+    const contents = contentsOf(isChanged ? copy() : state, { ...header });
+    migrate(this.#versions, contents, number);
+    // The checkpoint after the switch must be able to store the new state.
+    const pieces = statesOf(versionAt(this.#versions, number)).partBytes(contents.state);
+    if (pieces instanceof Uint8Array) return;
+    let count = 0;
+    for (const _ of pieces) if (++count % trialPiecesPerTurn === 0) await nextTurn(systemClock);
   }
 
   #replace(contents: Contents): void {

@@ -19,7 +19,7 @@ type OwnQuery = (replica: Replica, input: unknown, run: (call: Call) => Answer) 
 
 /** The library's own queries. The names of the application's cannot begin with `_`. */
 const ownQueries = new Map<string, OwnQuery>([
-  ['_version', () => undefined],
+  ['_version', ({ store }) => store.header.version],
   ['_page', ({ store }, input) => pageOf(store, input)],
   [
     '_state',

@@ -88,7 +88,7 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
 }
 
 function applyCall(replica: Replica, version: Version, call: Call, entry: CommittedEntry): unknown {
-  const { name, key, firstVersion, lastVersion } = call;
+  const { name, firstVersion, lastVersion } = call;
   if (name === consumerCall) {
     advance(replica.store, entry);
     return applyConsumerStep(replica.store, version, call.inputs[0]);
@@ -105,6 +105,8 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
       version: version.number,
     });
   const timeMs = advance(replica.store, entry);
+  // The key may be that of a later version.
+  const key = version.commands.get(name)?.options?.key === undefined ? '' : call.key;
   const input = (): unknown => inputAt(call, version.number);
   // The command may have changed its input, so a refusal decodes the entry again.
   const given = (): string => encodeValue(inputAt(decodeCall(entry.data), version.number));
@@ -114,10 +116,15 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
 function applyStep(replica: Replica, entry: CommittedEntry): undefined {
   const { store, versions } = replica;
   const step = decode(serviceStepCodec, entry.data);
-  if (step.kind === 'switch') {
+  if (step.kind !== 'fire') {
+    const { header } = store;
     if (step.version === 1 && versions.oldest.isPlain) throw otherKind('with');
-    // A new leader may repeat a switch.
-    if (step.version > store.header.version) switchTo(replica, step.version, entry);
+    // A plain version needs no step to begin. The leader had none, and has seen no command.
+    if (step.kind === 'begin' && header.version === 1 && versions.oldest.isPlain)
+      header.version = 0;
+    // A step may be repeated.
+    if (step.kind === 'begin' ? header.version === 0 : step.version > header.version)
+      switchTo(replica, step.version, entry);
     return;
   }
   if (store.timers.first() === undefined) return;
@@ -147,7 +154,7 @@ function switchTo({ versions, store }: Replica, number: number, entry: Committed
   } catch (cause) {
     throw new FreeKommanderError(
       `the state could not be brought to version ${number}: ${reasonOf(cause)}; correct the definition and restart the node. Nothing is lost`,
-      { code: 'APPLY_FAILED', cause },
+      { code: 'APPLY_FAILED', details: { version: number }, cause },
     );
   }
   return version;
@@ -220,6 +227,6 @@ export function versionFailure(details: {
   readonly version: number;
 }): Failure {
   const { command, partitionId, version } = details;
-  const message = `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. Try again when all nodes have the newest version`;
+  const message = `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. If that version is later than the caller's, deploy the newer code on this node; otherwise try again after the switch`;
   return new Failure({ code: 'MACHINE_VERSION', message, details });
 }

@@ -48,7 +48,7 @@ export function versionAt({ all, oldest, newest }: Versions, number: number): Ve
       : `this node's code begins at version ${oldest.number}; put the earlier definition back as \`previous\``;
   throw new FreeKommanderError(
     `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost`,
-    { code: 'APPLY_FAILED' },
+    { code: 'APPLY_FAILED', details: { version: number } },
   );
 }
 
@@ -61,6 +61,6 @@ export function versionsBetween(versions: Versions, from: number, to: number): V
 export function otherKind(kind: 'with' | 'without'): Error {
   return new FreeKommanderError(
     `version 1 of this partition is a machine ${kind} \`commands\`, unlike this node's; put that definition back, name it as \`previous\` of a version 2, and restart the node. Nothing is lost`,
-    { code: 'APPLY_FAILED' },
+    { code: 'APPLY_FAILED', details: { version: 1 } },
   );
 }

@@ -95,6 +95,7 @@ export class Machines {
       shapeOf: (id, name) => this.#shapeOf(id, name),
       forgetMachine: (id) => void this.#replicas.delete(id),
       agenda: (id) => of(id).agenda(),
+      tryVersion: (id, version) => of(id).tryVersion(version),
       apply: (id, entries) => this.#apply(of(id), id, entries),
       snapshot: async (id) => sentSnapshot(channel, await of(id).snapshot()),
       async restore(id, data) {
@@ -160,6 +161,7 @@ export class Machines {
         stateOutline: machine.stateOutline !== undefined,
         memoryUse: machine.memoryUse !== undefined,
         agenda: machine.agenda !== undefined,
+        tryVersion: machine.tryVersion !== undefined,
         freesMemory: machine.freesMemory !== undefined,
       },
       definitionId: definition && this.#definitionIds.get(definition),

@@ -148,6 +148,9 @@ export function nodeProxy(parts: Parts): KommanderNode {
     machineOf,
     isMerged: (id) => isMerged(view.map(), id),
     timeMs: () => Math.floor(parts.settings.clock.wallMs()),
+    async awaitSwitch(call, options) {
+      await thread.call('awaitSwitch', [call, options]);
+    },
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
     awaitEntry: (...given) => thread.call('awaitEntry', given),

@@ -3,6 +3,7 @@
 
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Host } from '../../node/host.ts';
+import { awaitSwitch } from '../../node/replica/agenda/awaiting.ts';
 import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
@@ -95,6 +96,7 @@ function methodsOf(parts: Parts): Methods {
       );
     },
     awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
+    awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
     backup: (sink, options) => sendAll(channel, sink, node.backup(options)),
     async splitPartition(id, options) {
       await standIns.prepareSplit(id);

@@ -17,6 +17,7 @@ import {
   OutgoingPayload,
   systemTypes,
 } from '../../shared/index.ts';
+import { awaitsVersion } from '../agenda/own-version.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/changes.ts';
 import { diskFull, dropped } from '../proposals/errors.ts';
@@ -100,6 +101,7 @@ function tryAdd(
   const { request } = proposal;
   if (request !== undefined && mustWait(partition, request)) return false;
   checkAppendable(replicas, partition, proposal);
+  if (awaitsVersion(replicas, partition, proposal)) return false;
   const judged = request && judge(replicas, partition, request);
   const payloads = payloadsOf(partition, proposal, judged);
   let { bytes } = batch;

@@ -3,10 +3,13 @@
 // machine delays the units after it. An exception stops the replica (hazard 32), because skipping
 // an entry would make it diverge silently.
 
+import { decode } from '../../../base/codec.ts';
+import { serviceStepCodec } from '../../../ports/service-steps.ts';
 import { decodeConfChange } from '../../../raft/conf-change.ts';
 import { applyConfChange } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, payloadOf, type Snapshot } from '../../../raft/types.ts';
 import {
+  decodePayload,
   descriptorOf,
   isSystemType,
   originalEntries,
@@ -15,6 +18,7 @@ import {
   systemTypes,
 } from '../../shared/index.ts';
 import { noteAgendaChanged } from '../agenda/agenda.ts';
+import { noteSwitch, reviewVersion } from '../agenda/own-version.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { settleMembershipWaits } from '../membership/changes.ts';
@@ -26,7 +30,12 @@ import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
-import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
+import {
+  beginCheckpoint,
+  countApplied,
+  noteCheckpoint,
+  wantCheckpoint,
+} from '../snapshots/checkpoints.ts';
 import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
@@ -184,6 +193,7 @@ function applySystem(
   const { entry, type } = unit;
   if (type === systemTypes.range) {
     return tryApplyStep(replicas, partition, entry).then((isApplied) => {
+      reviewVersion(replicas, partition);
       if (isApplied) finish(replicas, partition, [entry], undefined);
       else partition.applying.units.length = 0;
     });
@@ -218,9 +228,16 @@ function applyServiceStep(
   if (partition.machine?.agenda === undefined)
     throw machineFailed(partition, 'is not the service of defineMachine that has written its log');
   const entries = skipAlreadyApplied(replicas, partition, [entry]);
-  return deliverPlain(replicas, partition, originalEntries(partition.gaps, entries), () =>
-    finish(replicas, partition, entries, undefined),
-  );
+  const { kind } = decode(serviceStepCodec, decodePayload(entry).data);
+  return deliverPlain(replicas, partition, originalEntries(partition.gaps, entries), () => {
+    if (kind !== 'fire') reviewVersion(replicas, partition);
+    if (kind === 'switch') {
+      noteSwitch(partition, entry.index);
+      // After this checkpoint, no restart needs the code of the earlier version.
+      wantCheckpoint(replicas, partition);
+    }
+    finish(replicas, partition, entries, undefined);
+  });
 }
 
 /**

@@ -13,8 +13,18 @@ export function machineFailed(
   const advice = isKommanderError(cause, 'APPLY_FAILED')
     ? cause.message
     : 'fix the state machine, then restart the node';
+  const version = lackedVersion(cause);
   return new KommanderError(
     `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${advice}`,
-    { code: 'APPLY_FAILED', details: { partitionId, ...place }, cause },
+    {
+      code: 'APPLY_FAILED',
+      details: { partitionId, ...place, ...(version !== undefined && { version }) },
+      cause,
+    },
   );
+}
+
+/** The version of its machine that a replica has stopped for, because this node cannot run it. */
+export function lackedVersion(error: unknown): number | undefined {
+  return isKommanderError(error, 'APPLY_FAILED') ? error.details.version : undefined;
 }

@@ -10,6 +10,7 @@ import { storageReady } from '../../../raft/raft.ts';
 import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../../../raft/types.ts';
 import { ownReplicaId } from '../../peers/index.ts';
 import { gapsOf, originalIndex } from '../../shared/index.ts';
+import { reviewVersion } from '../agenda/own-version.ts';
 import { machineFailed } from '../apply/machine-failed.ts';
 import { keepStopped } from '../failure.ts';
 import { openOwnStore } from '../ranges/adding.ts';
@@ -35,6 +36,7 @@ export function openStoredPartition(replicas: Replicas, stored: StoredPartition)
   const machine = unserved === undefined ? replicas.owner.machineFor(partitionId) : undefined;
   const partition = openOne(replicas, stored, machine);
   registerPartition(replicas, partition);
+  reviewVersion(replicas, partition);
   // Every new cluster with named machines alone has such partitions until it removes them.
   if (isUnnamed) keepStopped(partition, unserved);
   else if (unserved !== undefined) replicas.loop.stopPartition(partition, unserved);
@@ -55,6 +57,7 @@ export function startNamed(replicas: Replicas): void {
     try {
       if (unserved !== undefined) throw unserved;
       partition.machine = replicas.owner.machineFor(id);
+      reviewVersion(replicas, partition);
       openOwnStore(replicas, partition);
       markDirty(replicas, partition);
     } catch (cause) {

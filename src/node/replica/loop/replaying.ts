@@ -6,7 +6,9 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { isBorrowed } from '../../shared/index.ts';
+import { lackedVersion, machineFailed } from '../apply/machine-failed.ts';
 import { holdApplying } from '../apply/stages.ts';
+import { spaceHere } from '../ranges/spaces.ts';
 import { isCrowded } from '../replicas.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
@@ -35,15 +37,23 @@ export async function restoreAll(replicas: Replicas): Promise<void> {
   const begin = async (partition: Partition): Promise<void> => {
     const descriptor = unbegun.get(partition);
     if (!unbegun.delete(partition)) return;
-    await beginRestore(replicas, [partition, descriptor]);
+    await beginRestore(replicas, [partition, descriptor]).catch((error: unknown) =>
+      stopForVersion(replicas, partition, error),
+    );
     endHolds.get(partition)?.();
   };
   const restore = async (partition: Partition): Promise<void> => {
     await begin(partition);
-    if (unended.delete(partition)) await endRestore(replicas, partition);
+    if (!unended.delete(partition)) return;
+    await endRestore(replicas, partition).catch((error: unknown) =>
+      stopForVersion(replicas, partition, error),
+    );
   };
   replicas.node.isReplaying = true;
-  replicas.ranges.restoreNow = restore;
+  replicas.ranges.restoreNow = async (source) => {
+    await restore(source);
+    if (source.stopped !== undefined) throw source.stopped;
+  };
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
     const early = isCrowded(replicas) ? group.filter(isSmall) : [];
@@ -57,6 +67,21 @@ export async function restoreAll(replicas: Replicas): Promise<void> {
   }
   replicas.ranges.restoreNow = undefined;
   replicas.node.isReplaying = false;
+}
+
+/**
+ * A version that this node cannot run stops only its replica, and the targets of that replica's
+ * splits, which have no state without it. Any other error ends the start.
+ */
+function stopForVersion(replicas: Replicas, partition: Partition, error: unknown): void {
+  if (lackedVersion(error) !== undefined) return replicas.loop.stopPartition(partition, error);
+  const space = spaceHere(replicas, partition.id);
+  const source = [...replicas.partitions.values()].find(
+    ({ id, stopped }) => lackedVersion(stopped) !== undefined && spaceHere(replicas, id) === space,
+  );
+  if (source === undefined || !isBorrowed(partition.storage.durableBase)) throw error;
+  const failure = machineFailed(partition, 'gets its state from a split', source.stopped);
+  replicas.loop.stopPartition(partition, failure);
 }
 
 /** A partition, and the base that it had in the store. */
@@ -80,7 +105,7 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
 
 async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {
   const { isRestored, lastApplied } = partition.applying;
-  if (isRestored)
+  if (isRestored && partition.stopped === undefined)
     replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
   else await restored(replicas, partition);
   if (!isCrowded(replicas)) return;

@@ -62,6 +62,11 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
   markDirty(replicas, partition);
 }
 
+/** Moves the proposal that was submitted last to the front of the queue. */
+export function overtake({ proposals: { queue } }: Partition): void {
+  queue.unshift(...queue.splice(-1));
+}
+
 /**
  * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader,
  * because this node may have no replica.

@@ -11,6 +11,7 @@ import { compactLog, leaveGroup } from '../../../raft/raft.ts';
 import { emptyConfState } from '../../../raft/types.ts';
 import type { RangeState } from '../../shared/index.ts';
 import { encodeDescriptor, nowMs } from '../../shared/index.ts';
+import { lackedVersion } from '../apply/machine-failed.ts';
 import { failCallersOfRemoved, retirePartition } from '../failure.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
@@ -81,6 +82,8 @@ export function dropRetired(replicas: Replicas): void {
       // The source of a merge may finish storing its final state, which spares the target a
       // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
+      // Only a node with the right code can tell whether another partition needs this state.
+      if (lackedVersion(partition.stopped) !== undefined) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
       if (isSealAwaited(replicas, partition)) {

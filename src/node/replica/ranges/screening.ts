@@ -12,6 +12,7 @@ import type { AppendEntries, Entry } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
+import { lacksFirstVersion } from '../agenda/own-version.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
@@ -43,6 +44,10 @@ export function screenAppend(
     return tryHold(replicas, partition, from, message) || parent.ranging.isChanging
       ? undefined
       : message;
+  if (message.prevLogIndex === 0 && lacksFirstVersion(partition)) {
+    askForSnapshot(replicas, partition, from);
+    return undefined;
+  }
   const at = firstMergeWithoutSource(replicas, partition, message.entries);
   if (at === undefined) return message;
   if (at > 0) return { ...message, entries: message.entries.slice(0, at) };

@@ -14,6 +14,8 @@ import {
   storedData,
   storedName,
 } from '../../shared/index.ts';
+import { reviewVersion } from '../agenda/own-version.ts';
+import { lackedVersion, machineFailed } from '../apply/machine-failed.ts';
 import { enqueueUnit, noteMachineAt } from '../apply/units.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
@@ -93,6 +95,8 @@ async function restoreMachine(
     }
   } catch (error) {
     if (failure !== undefined) throw damagedBase(partition.id, snapshot.index, failure);
+    if (lackedVersion(error) !== undefined)
+      throw machineFailed(partition, 'cannot take its snapshot', error);
     throw new KommanderError(
       `the state machine of partition ${partition.id} failed in restore() of the snapshot at index ${snapshot.index}; fix the state machine, then restart the node`,
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
@@ -108,6 +112,7 @@ function noteRestored(
 ): void {
   const index = descriptor?.machineIndex ?? 0;
   noteMachineAt(partition, index);
+  reviewVersion(replicas, partition);
   replicas.events.emit('snapshotRestored', { partitionId: partition.id, index });
 }
 
@@ -145,8 +150,10 @@ export async function restoreBase(
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
   const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
-  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted)
-    return noteMachineAt(partition, durableIndex);
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
+    noteMachineAt(partition, durableIndex);
+    return reviewVersion(replicas, partition);
+  }
   if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
   throw new KommanderError(

@@ -1,17 +1,63 @@
-// What the services in the partitions that this node leads are waiting for.
+// What the services in the partitions that this node leads are waiting for, and what each replica
+// knows of the versions of its machine.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
 import type { Partition } from './partition.ts';
 
 export interface Agendas {
   /** Led partitions whose state may have changed since their machine was last asked. */
   readonly changed: Set<Partition>;
-  /** The last agenda of each led partition that has timers, or a later version to switch to. */
+  /** The last agenda of each led partition that has timers. */
   readonly pending: Map<Partition, Agenda>;
   /** Partitions whose machine is being asked, or whose step is not applied yet. */
   readonly busy: Set<Partition>;
+  /** Led partitions that have no version, or an earlier one than this node would run. */
+  readonly behind: Set<Partition>;
+  /** When the members are next asked about the partitions in `behind`. */
+  surveyAtTick: number;
+  isSurveying: boolean;
+  /** Whether partitions are being switched, which happens one after the other. */
+  isSwitching: boolean;
+  /** Ends with the last trial of a migration on this node. One runs at a time. */
+  lastTrial: Promise<unknown>;
+  /** The surveys of single partitions that are under way, which all who need one share. */
+  readonly surveys: Map<PartitionId, Promise<unknown>>;
 }
 
 export function newAgendas(): Agendas {
-  return { changed: new Set(), pending: new Map(), busy: new Set() };
+  return {
+    changed: new Set(),
+    pending: new Map(),
+    busy: new Set(),
+    behind: new Set(),
+    surveyAtTick: 0,
+    isSurveying: false,
+    isSwitching: false,
+    lastTrial: Promise.resolve(),
+    surveys: new Map(),
+  };
+}
+
+/** What a replica knows of the versions of its machine, without asking the machine. */
+export interface Versioning {
+  /** As of the last entry or snapshot that could change the version. */
+  agenda: Omit<Agenda, 'dueMs'>;
+  /** The last switch that was applied since the start, or 0. */
+  switchIndex: LogIndex;
+  /** The last trial of a migration that has ended. */
+  trial: Trial | undefined;
+  /** The trial that is under way. */
+  trying: Promise<void> | undefined;
+  /** Whether the leader's `begin` is queued or not applied yet. */
+  isBeginning: boolean;
+}
+
+export interface Trial {
+  readonly version: number;
+  /** Why the migration has failed; undefined if it has passed. */
+  readonly failure: string | undefined;
+  /** The state changes, so the trial is then made again. */
+  readonly staleAtMs: number;
 }

@@ -18,6 +18,7 @@ import {
 } from '../../../raft/types.ts';
 import type { Gaps, NodeSettings, SnapshotDescriptor } from '../../shared/index.ts';
 import { machinePart, partOf } from '../../shared/index.ts';
+import type { Versioning } from './agenda.ts';
 import { type Applying, newApplying } from './apply.ts';
 import type { Feeding } from './feed.ts';
 import { type Lag, newLag } from './lag.ts';
@@ -71,6 +72,8 @@ export interface Partition {
   feeding: Feeding | undefined;
   /** Undefined until a session or ticket needs it. @owner replica/ledger */
   ledger: Ledger | undefined;
+  /** Undefined unless the machine is typed and has told its version. @owner replica/agenda */
+  versioning: Versioning | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */
   stopped: KommanderError | undefined;
 }
@@ -171,6 +174,7 @@ export function openPartition(options: {
     lag: newLag(),
     ledger: undefined,
     feeding: undefined,
+    versioning: undefined,
   };
 }
 

@@ -15,7 +15,13 @@ import { type Call, callType, encodeCall, encodeRequest } from '../../../typed/s
 import type { Operation } from '../../../typed/service/operations.ts';
 import { type Parsed, parsed } from '../../../typed/service/schema.ts';
 import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
-import type { CallOptions, ReadOptions, Route, WriteOptions } from '../../shared/index.ts';
+import type {
+  CallOptions,
+  ReadOptions,
+  Route,
+  WaitOptions,
+  WriteOptions,
+} from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { answerIn, type Owner } from './typed-handles.ts';
@@ -25,8 +31,8 @@ export interface ServiceAccess {
   readonly owner: Owner;
   readonly keys: MachineKeys;
   readonly versions: Versions;
-  /** The partitions that are known to run the newest version. No partition goes back. */
-  readonly switched: Set<PartitionId>;
+  /** The version that each partition was last seen in. No partition goes back. */
+  readonly reached: Map<PartitionId, number>;
 }
 
 interface Method {
@@ -54,7 +60,7 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
     owner,
     keys,
     versions: versionsOf(definition),
-    switched: new Set<PartitionId>(),
+    reached: new Map<PartitionId, number>(),
   };
   accesses.set(owner, ofOwner.set(machine as object, access));
   return access;
@@ -102,11 +108,11 @@ async function write(
       write(method, given, rest),
     );
   const route = routeOf(method, key);
-  const call = isSettled(method, route)
-    ? sameCall(method, key, input)
+  const [call, rest] = isSettled(method, route, options)
+    ? [sameCall(method, key, input), options]
     : await mixedCall(method, { route, key, given, input, options });
   const data = valid(() => encodeCall(call));
-  const { timeoutMs, signal, retry = true, idempotencyKey, sequence } = options;
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence } = rest;
   const fingerprint = idempotencyKey === undefined ? undefined : fingerprintOf(call, given, input);
   const all = { timeoutMs, signal, retry, idempotencyKey, sequence, fingerprint } as WriteOptions;
   const commit = await route.replicate(callType, data, callOptions === undefined ? retried : all);
@@ -151,10 +157,10 @@ async function read(
   const key = valid(() => keyOf(operation, input));
   if (!keys.isPlaced()) return keys.oncePlaced(options, (rest) => read(method, given, rest));
   const askAt = async (route: Route): Promise<unknown> => {
-    const call = isSettled(method, route)
-      ? sameCall(method, key, input)
+    const [call, rest] = isSettled(method, route)
+      ? [sameCall(method, key, input), options]
       : await mixedCall(method, { route, key, given, input, options });
-    const { partitionId, answer } = await ask(access, route, call, options);
+    const { partitionId, answer } = await ask(access, route, call, rest);
     if (answer.length > 1) return answer[1];
     throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
   };
@@ -200,8 +206,14 @@ function routeOf({ access: { keys, versions }, name, operation }: Method, key: s
 }
 
 /** Whether the input of the newest version fits every version that the partition may be in. */
-function isSettled({ access: { versions, switched }, sameSince }: Method, route: Route): boolean {
-  return sameSince === versions.oldest.number || switched.has(route.partitionId);
+function isSettled(
+  { access: { versions, reached }, sameSince }: Method,
+  route: Route,
+  { idempotencyKey }: CallOptions = {},
+): boolean {
+  // If this node's code were too old, the partition would keep its refusal as the key's result.
+  if (sameSince === versions.oldest.number && idempotencyKey === undefined) return true;
+  return (reached.get(route.partitionId) ?? 0) >= sameSince;
 }
 
 function sameCall({ access, name, sameSince }: Method, key: string, input: unknown): Call {
@@ -209,51 +221,87 @@ function sameCall({ access, name, sameSince }: Method, key: string, input: unkno
   return { name, key, firstVersion: sameSince, lastVersion, inputs: [input] };
 }
 
-interface Pending {
+interface Pending<Options> {
   readonly route: Route;
   readonly key: string;
   readonly given: unknown;
   readonly input: unknown;
-  readonly options: CallOptions;
+  readonly options: Options;
 }
 
 /**
- * Asks the partition for its version, and parses the input for it and for all later ones.
+ * Asks the partition for its version, and parses the input for it and for all later ones. If one of
+ * them does not take the call, it waits for a switch.
+ *
+ * @returns the call, and the options with what is left of the timeout
  * @throws MACHINE_VERSION
  */
-async function mixedCall(method: Method, pending: Pending): Promise<Call> {
-  const { access, kind, name } = method;
-  const { route, key, given, input } = pending;
-  const { all, newest } = access.versions;
-  const version = await versionAt(access, pending);
-  if (version >= method.sameSince) return sameCall(method, key, input);
-  const refusal = (): Error =>
-    versionFailure({ command: name, partitionId: route.partitionId, version }).toError(false);
-  const inputs: unknown[] = [];
-  for (const { number, [kind]: operations } of all.filter((each) => each.number >= version)) {
-    const operation = operations.get(name);
-    if (operation === undefined) throw refusal();
+async function mixedCall<Options extends CallOptions>(
+  method: Method,
+  pending: Pending<Options>,
+): Promise<readonly [Call, Options]> {
+  const { access, name: command } = method;
+  const { owner, versions } = access;
+  const { route, options } = pending;
+  const beganMs = owner.timeMs();
+  const rest = (): Options => {
+    if (options.timeoutMs === undefined) return options;
+    const spentMs = Math.max(0, owner.timeMs() - beganMs);
+    return { ...options, timeoutMs: Math.max(1, options.timeoutMs - spentMs) };
+  };
+  for (let round = 1; ; round++) {
+    const early = { ...(await versionAt(access, route, rest())), command };
+    const call = await callAt(method, pending, early.version);
+    if ('inputs' in call) return [call, rest()];
     try {
-      inputs.push(
-        number >= method.sameSince ? input : (await parsed(operation.options?.input, given)).value,
-      );
-    } catch (cause) {
-      throw Object.assign(refusal(), { cause });
+      if (early.version > versions.newest.number || round > versions.all.length + roundsMax)
+        throw versionFailure(early).toError(false);
+      const { timeoutMs, signal } = rest();
+      await owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
+    } catch (error) {
+      throw isKommanderError(error, 'MACHINE_VERSION') ? Object.assign(error, call) : error;
     }
   }
-  if (inputs.length <= newest.number - version) throw refusal();
+}
+
+/** The call for a partition in this version, or else what an earlier schema has said against it. */
+async function callAt(
+  method: Method,
+  { key, given, input }: Pending<CallOptions>,
+  version: number,
+): Promise<Call | { readonly cause?: unknown }> {
+  const { access, kind, name } = method;
+  const { all, oldest, newest } = access.versions;
+  if (version < oldest.number || version > newest.number) return {};
+  if (version >= method.sameSince) return sameCall(method, key, input);
+  const inputs: unknown[] = [];
+  for (const { number, [kind]: operations } of all.slice(version - oldest.number)) {
+    const operation = operations.get(name);
+    if (operation === undefined) return {};
+    try {
+      const isSame = number >= method.sameSince;
+      const value = isSame ? input : (await parsed(operation.options?.input, given)).value;
+      // The call was routed by the key of the newest version.
+      if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
+      inputs.push(value);
+    } catch (cause) {
+      return { cause };
+    }
+  }
   return { name, key, firstVersion: version, lastVersion: newest.number, inputs };
 }
 
-async function versionAt(access: ServiceAccess, { route, options }: Pending): Promise<number> {
-  const { timeoutMs, signal } = options;
+async function versionAt(
+  access: ServiceAccess,
+  route: Route,
+  { timeoutMs, signal }: CallOptions,
+): Promise<{ readonly partitionId: PartitionId; readonly version: number }> {
   const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
-  const { partitionId, answer } = await ask(access, route, call, {
-    timeoutMs,
-    signal,
-  } as ReadOptions);
-  if (answer[0] >= access.versions.newest.number) access.switched.add(partitionId);
-  return answer[0];
+  const options = { timeoutMs, signal } as ReadOptions;
+  const { partitionId, answer } = await ask(access, route, call, options);
+  const version = answer[1] as number;
+  if (version <= access.versions.newest.number) access.reached.set(partitionId, version);
+  return { partitionId, version };
 }
 
 /** @throws INVALID_ARGUMENT */

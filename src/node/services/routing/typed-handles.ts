@@ -16,6 +16,7 @@ import { instanceOf, type TypedMachine } from '../../../typed/machine.ts';
 import { refusedArgument } from '../../../typed/service/calls.ts';
 import { tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
+import type { EarlyCall } from '../../replica/index.ts';
 import { partitionMoved } from '../../replica/index.ts';
 import type {
   CommitResult,
@@ -50,6 +51,8 @@ export interface Owner {
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;
   /** @throws INVALID_ARGUMENT this node was not given the machine */
   readonly keysOf: (machine: object) => MachineKeys;
+  /** Resolves once the partition has left the version. @throws MACHINE_VERSION */
+  readonly awaitSwitch: (call: EarlyCall, options: WaitOptions) => Promise<void>;
 }
 
 /** The untyped calls for a partition or a key. */

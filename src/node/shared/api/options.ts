@@ -183,6 +183,11 @@ export interface NodeOptions {
    */
   readonly holdGeneration?: number;
   /**
+   * Keeps machines from [switching](docs/build/versions.md#keep-the-way-back) beyond a version, such
+   * as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine` for that option's machine.
+   */
+  readonly holdVersions?: Readonly<Record<string, number>>;
+  /**
    * Entries kept below a checkpoint, for followers that are slightly behind. Range: 0 to
    * 1,000,000,000. Default: 4,096.
    */

@@ -167,6 +167,7 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     clusterLevel: 0,
     holdGeneration: 4,
     hasLedger: true,
+    hasServices: true,
   },
   call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
   callResponse: {

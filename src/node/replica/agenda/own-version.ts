@@ -1,0 +1,103 @@
+// What a replica knows of the version of its machine. The machine may be in another thread, so the
+// replica asks it whenever the version may have changed, and keeps the answer.
+
+import { isThenable } from '../../../base/thenables.ts';
+import type { Agenda } from '../../../ports/service-steps.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { checkUpgraded, noteServicesUsed } from '../../peers/index.ts';
+import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
+import { spaceHere } from '../ranges/spaces.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Proposal } from '../state/proposals.ts';
+import { markDirty } from '../turns.ts';
+
+/** Called when a machine is created, and after a snapshot, a split, a merge or a switch. */
+export function reviewVersion(replicas: Replicas, partition: Partition): void {
+  const agenda = partition.machine?.agenda?.();
+  if (agenda === undefined) return;
+  if (!isThenable(agenda)) return noteVersion(replicas, partition, agenda);
+  void Promise.resolve(agenda).then(
+    (answer) => noteVersion(replicas, partition, answer),
+    // The stand-in for a machine in another thread has turned out to be no service.
+    () => wakeWrites(replicas, partition),
+  );
+}
+
+export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
+  const known = partition.versioning?.agenda.version;
+  partition.versioning ??= {
+    agenda,
+    switchIndex: 0,
+    trial: undefined,
+    trying: undefined,
+    isBeginning: false,
+  };
+  partition.versioning.agenda = agenda;
+  if (agenda.version === known) return;
+  if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
+  wakeWrites(replicas, partition);
+}
+
+function wakeWrites(replicas: Replicas, partition: Partition): void {
+  if (partition.proposals.queue.length > 0) markDirty(replicas, partition);
+}
+
+/** The replica has applied a switch, now or again after a restart. */
+export function noteSwitch({ versioning }: Partition, index: LogIndex): void {
+  if (versioning !== undefined) versioning.switchIndex = index;
+}
+
+/**
+ * Whether a write must wait for the partition's first version. Otherwise its caller's code would
+ * choose that version, which other replicas may lack.
+ *
+ * @throws UPGRADE_NEEDED
+ */
+export function awaitsVersion(
+  replicas: Replicas,
+  { machine, versioning }: Partition,
+  { systemType, request }: Proposal,
+): boolean {
+  if ((versioning?.agenda.version ?? 0) > 0 || machine?.agenda === undefined) return false;
+  if (systemType !== undefined && request === undefined) return false;
+  if (versioning !== undefined) checkUpgraded(replicas.peers, 'services', { upTo: 'hold' });
+  return true;
+}
+
+/** The name of a partition's machine in `holdVersions` and in the status of an upgrade. */
+export function machineNameOf(replicas: Replicas, { id }: Partition): string {
+  const { settings, cluster } = replicas;
+  const factory = factoryOf(settings, cluster.map, spaceHere(replicas, id));
+  return nameOfMachine(settings, factory) ?? 'stateMachine';
+}
+
+/** The version at which this node holds a partition, if it does. */
+export function heldVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const { holdVersions } = replicas.settings;
+  return holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
+}
+
+/**
+ * The oldest version whose code this replica may need at its next start. A start begins with the
+ * stored state, and replays the switches and merges after it.
+ */
+export function neededVersionOf(replicas: Replicas, partition: Partition): number {
+  const { versioning, ranging, storage } = partition;
+  const { version = 0, oldestVersion = 0 } = versioning?.agenda ?? {};
+  const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
+  const isStored =
+    changedIndex <= storage.baseIndex &&
+    !isBorrowed(storage.durableBase) &&
+    replicas.ranges.retired.size === 0;
+  return isStored && version > 0 ? version : oldestVersion;
+}
+
+/**
+ * Whether a replica that is being added must begin with a snapshot: the leader's log may still
+ * reach back to a version whose code has been deleted.
+ */
+export function lacksFirstVersion(partition: Partition): boolean {
+  if (partition.raft.log.lastIndex > 0 || hasReplica(partition)) return false;
+  return (partition.versioning?.agenda.oldestVersion ?? 1) > 1;
+}

@@ -1,0 +1,49 @@
+// Appends the steps of a service on its leader.
+
+import { encode } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { type ServiceStep, serviceStepCodec } from '../../../ports/service-steps.ts';
+import { Role } from '../../../raft/types.ts';
+import type { CommitResult } from '../../shared/index.ts';
+import { limitsIn, OutgoingPayload, systemTypes, typeBytes, waited } from '../../shared/index.ts';
+import { overtake, submitProposal } from '../proposals/proposals.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { LocalOrigin, Proposal } from '../state/proposals.ts';
+
+/** Resolves when this node has applied the step. @throws as `replicate` */
+export function submitStep(
+  replicas: Replicas,
+  partition: Partition,
+  step: ServiceStep,
+): Promise<CommitResult> {
+  const payload = new OutgoingPayload(
+    typeBytes(systemTypes.service),
+    encode(serviceStepCodec, step),
+  );
+  const rangeVersion = partition.ranging.applied.version;
+  return waited<CommitResult>(limitsIn(replicas), (wait) => {
+    const handling = {
+      isBatch: false,
+      mayForward: false,
+      origin: new LocalOrigin(wait),
+      rangeVersion,
+    };
+    submitProposal(replicas, partition, new Proposal([payload], handling));
+    // The writes in the queue wait for this step.
+    if (step.kind === 'begin') overtake(partition);
+  });
+}
+
+/** A step that has failed is appended again later, if it is still due. */
+export function noteStepFailed(replicas: Replicas, { id }: Partition, error: unknown): void {
+  const level = isKommanderError(error) ? 'debug' : 'error';
+  replicas.observe({ level, name: 'service-step-failed', fields: { partitionId: id, error } });
+}
+
+/** A sealed partition takes no step: its state goes on in the target of its merge. */
+export function isLed({ partitions, node }: Replicas, partition: Partition): boolean {
+  const { id, raft, stopped, ranging } = partition;
+  if (partitions.get(id) !== partition || ranging.applied.sealedFor !== undefined) return false;
+  return raft.role === Role.leader && stopped === undefined && node.state === 'running';
+}

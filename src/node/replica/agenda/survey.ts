@@ -1,0 +1,133 @@
+// Asks the members which versions they have the code of, and where their replicas stand. Nothing is
+// kept from one survey to the next: a node may have been restarted with other code.
+
+import { list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, hasContact, obstaclesOf, peerLacks } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { heldVersionOf, neededVersionOf } from './own-version.ts';
+import type { Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
+
+/** The partitions that one call asks about. */
+const askedMax = 1_024;
+/** Election timeouts of silence after which a member is taken to be down. */
+const downElections = 2;
+
+export const versionsTopic: Topic<readonly PartitionId[], readonly Facts[], Replicas> = {
+  name: 'versions',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: list(whole, askedMax),
+  response: list(
+    record<Facts>({
+      partitionId: whole,
+      oldestVersion: whole,
+      newestVersion: whole,
+      heldVersion: optional(whole),
+      replica: optional(
+        record<ReplicaFacts>({
+          version: whole,
+          neededVersion: whole,
+          confIndex: whole,
+          // A member that is being readmitted has two replica ids.
+          replicaIds: list(whole, 2 * memberCountMax),
+          triedVersion: whole,
+          failure: optional(text),
+        }),
+      ),
+    }),
+    askedMax,
+  ),
+  answer(replicas, partitionIds, from) {
+    const { agendas, partitions, settings } = replicas;
+    const asked = partitionIds.flatMap((id) => partitions.get(id) ?? []);
+    // Another node asks about a partition that this one leads when a caller waits for its switch.
+    const isAwaited = from !== settings.nodeId || agendas.surveys.size > 0;
+    if (isAwaited && asked.some((each) => agendas.behind.has(each))) agendas.surveyAtTick = 0;
+    return asked.flatMap((partition) => factsOf(replicas, partition) ?? []);
+  },
+};
+
+/** Undefined until a machine in another thread has answered. */
+function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
+  const { id: partitionId, machine, versioning, raft } = partition;
+  if (versioning === undefined && machine?.agenda !== undefined) return undefined;
+  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.agenda ?? {};
+  const trial = versioning?.trial;
+  // A failure counts until another trial has passed.
+  const isValid = trial?.failure !== undefined || nowMs(replicas) < (trial?.staleAtMs ?? 0);
+  const replica = {
+    version,
+    neededVersion: neededVersionOf(replicas, partition),
+    confIndex: raft.confIndex,
+    replicaIds: [...raft.progress.keys()],
+    triedVersion: isValid ? (trial?.version ?? 0) : 0,
+    failure: trial?.failure,
+  };
+  return {
+    partitionId,
+    oldestVersion,
+    newestVersion,
+    heldVersion: heldVersionOf(replicas, partition),
+    replica: hasReplica(partition) ? replica : undefined,
+  };
+}
+
+/** Asks all members, this node included. Each call has an election timeout. */
+export async function survey(
+  replicas: Replicas,
+  partitionIds: readonly PartitionId[],
+): Promise<Survey> {
+  const { peers, settings } = replicas;
+  const members = await Promise.all(
+    [...peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Member> => {
+      const facts = await askMember(replicas, nodeId, partitionIds);
+      const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
+      const isHeard = facts !== undefined || hasContact(peers, nodeId);
+      const isDown = !isHeard && silentTicks >= downElections * settings.electionTicks;
+      return { nodeId, replicaId, facts, contact: isHeard ? 'heard' : isDown ? 'down' : 'lost' };
+    }),
+  );
+  return { members, gate: obstaclesOf(peers, 'services') };
+}
+
+/** As `survey`, for one partition. Those who ask meanwhile get the same result. */
+export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
+  const { surveys } = replicas.agendas;
+  const known = surveys.get(partitionId) as Promise<Survey> | undefined;
+  const begun = known ?? survey(replicas, [partitionId]).finally(() => surveys.delete(partitionId));
+  surveys.set(partitionId, begun);
+  return begun;
+}
+
+/** Resolves with undefined if the member does not answer. */
+export async function askMember(
+  replicas: Replicas,
+  nodeId: NodeId,
+  partitionIds: readonly PartitionId[],
+): Promise<Member['facts']> {
+  if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
+  const facts = new Map<PartitionId, Facts>();
+  try {
+    for (let from = 0; from < partitionIds.length; from += askedMax) {
+      const request = partitionIds.slice(from, from + askedMax);
+      const limits = limitsIn(replicas, replicas.settings.electionMs);
+      const answer = await callPeer(replicas.peers, nodeId, {
+        topic: versionsTopic,
+        request,
+        limits,
+      });
+      for (const each of answer) facts.set(each.partitionId, each);
+    }
+  } catch (error) {
+    if (isKommanderError(error)) return undefined;
+    throw error;
+  }
+  return facts;
+}

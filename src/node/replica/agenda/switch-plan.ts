@@ -1,0 +1,144 @@
+// Decides from a survey of the members which version a partition may run, and what keeps it from a
+// later one. The leader, a caller who waits and the status of an upgrade all use these pure rules.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
+
+/** What a node tells about one partition. */
+export interface Facts {
+  readonly partitionId: PartitionId;
+  /** The versions that the node has the code of. Both are 0 without a typed machine. */
+  readonly oldestVersion: number;
+  readonly newestVersion: number;
+  readonly heldVersion: number | undefined;
+  readonly replica: ReplicaFacts | undefined;
+}
+
+export interface ReplicaFacts {
+  readonly version: number;
+  /** See `neededVersionOf`. */
+  readonly neededVersion: number;
+  readonly confIndex: LogIndex;
+  /** Voters and learners. */
+  readonly replicaIds: readonly ReplicaId[];
+  /** The version that a migration on trial has aimed at, or 0, and why it has failed. */
+  readonly triedVersion: number;
+  readonly failure: string | undefined;
+}
+
+export interface Member {
+  readonly nodeId: NodeId;
+  readonly replicaId: ReplicaId;
+  /** Undefined without an answer. A partition that the member does not know yet is left out. */
+  readonly facts: ReadonlyMap<PartitionId, Facts> | undefined;
+  /** A member that was `lost` a moment ago, or not found yet after a start, may still be running. */
+  readonly contact: 'heard' | 'lost' | 'down';
+}
+
+export interface Survey {
+  readonly members: readonly Member[];
+  /** What is in the way of the feature `services`. */
+  readonly gate: readonly FeatureObstacle[];
+}
+
+export interface SwitchPlan {
+  /** The latest version that a replica has reached. */
+  readonly version: number;
+  /** The newest version that any node has. */
+  readonly newestVersion: number;
+  /** The latest version that all who count can run. Invariant: `version <= nextVersion`. */
+  readonly nextVersion: number;
+  /** Empty if and only if the partition has `newestVersion`, or may switch to it. */
+  readonly obstacles: readonly VersionObstacle[];
+  /** The replicas on which the migration to `nextVersion` has yet to pass its trial. */
+  readonly untried: readonly NodeId[];
+}
+
+/** An obstacle, and the latest version that it allows. */
+type Limit = readonly [version: number, reason: VersionObstacle['reason'], message: string];
+
+/** A member, as far as one partition is concerned. */
+interface Party extends Pick<Member, 'nodeId' | 'contact'> {
+  readonly facts: Facts | undefined;
+  readonly hasReplica: boolean;
+  readonly gate: FeatureObstacle['reason'] | undefined;
+}
+
+export function planSwitch(survey: Survey, partitionId: PartitionId): SwitchPlan {
+  const parties = partiesOf(survey, partitionId);
+  const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
+  const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
+  const limits = parties.map((party) => limitOf(party, version));
+  const allowed = Math.min(newestVersion, ...limits.map((limit) => limit?.[0] ?? Infinity));
+  const nextVersion = version === 0 ? firstVersion(parties) : Math.max(version, allowed);
+  const obstacles: VersionObstacle[] = [];
+  const untried: NodeId[] = [];
+  for (const [at, { nodeId, facts, hasReplica }] of parties.entries()) {
+    const [limit = newestVersion, reason, message] = limits[at] ?? [];
+    if (reason && message && Math.max(limit, version) < newestVersion)
+      obstacles.push({ nodeId, reason, message: `"${nodeId}" ${message}` });
+    if (!hasReplica || version === 0 || nextVersion === version) continue;
+    const { triedVersion, failure } = facts?.replica ?? {};
+    if (triedVersion !== nextVersion || failure !== undefined) untried.push(nodeId);
+    if (triedVersion !== nextVersion || failure === undefined) continue;
+    const failed = `the migration of partition ${partitionId} to version ${nextVersion} has failed on trial on "${nodeId}": ${failure}; correct the definition, and deploy it again`;
+    obstacles.push({ nodeId, reason: 'migration', message: failed });
+  }
+  return { version, newestVersion, nextVersion, obstacles, untried };
+}
+
+function partiesOf({ members, gate }: Survey, partitionId: PartitionId): Party[] {
+  const told = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
+  const [newest] = told.sort((one, other) => other.confIndex - one.confIndex);
+  return members.map(({ nodeId, replicaId, contact, facts }) => ({
+    nodeId,
+    contact,
+    facts: facts?.get(partitionId),
+    hasReplica: newest?.replicaIds.includes(replicaId) ?? true,
+    gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
+  }));
+}
+
+/**
+ * Every replica counts. So does every other member that has the machine, unless it is down: after
+ * the switch, the partition would refuse its calls.
+ */
+function limitOf({ facts, contact, hasReplica, gate }: Party, version: number): Limit | undefined {
+  if (gate === 'earlierRelease')
+    return [0, 'earlierRelease', 'runs a release of Kommander without versions; upgrade it'];
+  if (gate === 'hold')
+    return [0, 'holdGeneration', 'has the option holdGeneration; restart it without that option'];
+  if (facts === undefined || gate === 'unheard') {
+    if (contact === 'heard' || (contact === 'lost' && !hasReplica))
+      return [0, 'unanswered', 'has not told its versions yet; see whether it is overloaded'];
+    return hasReplica || gate ? [0, 'down', 'is down; start it, or remove it'] : undefined;
+  }
+  const { oldestVersion, newestVersion, heldVersion = Infinity } = facts;
+  if (newestVersion === 0)
+    return hasReplica ? [0, 'olderCode', 'lacks the machine; deploy it there'] : undefined;
+  if (hasReplica && version > 0 && oldestVersion > version)
+    return [0, 'noPrevious', `lacks version ${version}; put that definition back as previous`];
+  if (heldVersion < newestVersion)
+    return [
+      heldVersion,
+      'holdVersions',
+      `holds version ${heldVersion}; restart it without holdVersions to end the way back`,
+    ];
+  return [newestVersion, 'olderCode', `runs version ${newestVersion}; deploy the newer code there`];
+}
+
+/**
+ * A partition without a version waits for nobody. It begins with the latest one that all can run,
+ * or with the earliest one if a replica has not answered.
+ */
+function firstVersion(parties: readonly Party[]): number {
+  const able = parties.flatMap(({ facts }) => (facts?.newestVersion ? facts : []));
+  if (able.length === 0) return 0;
+  const earliest = Math.max(...able.map(({ oldestVersion }) => oldestVersion));
+  const latest = Math.min(...able.map(({ newestVersion }) => newestVersion));
+  const held = Math.min(...able.map(({ heldVersion = Infinity }) => heldVersion));
+  const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
+  return Math.min(latest, isUnknown ? earliest : Math.max(earliest, held));
+}

@@ -1,0 +1,54 @@
+// The public types that describe the versions of machines.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+
+/** A member that keeps a partition in its version. */
+export interface VersionObstacle {
+  readonly nodeId: NodeId;
+  /**
+   * - `olderCode`: the node lacks the later version.
+   * - `noPrevious`: it has a replica, but no longer the code of the partition's version.
+   * - `holdVersions`, `holdGeneration`: it has set this option.
+   * - `earlierRelease`: its release of Kommander has no versions.
+   * - `down`: it is not connected.
+   * - `unanswered`: it has not told its versions yet.
+   * - `migration`: the migration has failed there on trial.
+   */
+  readonly reason:
+    | 'olderCode'
+    | 'noPrevious'
+    | 'holdVersions'
+    | 'holdGeneration'
+    | 'earlierRelease'
+    | 'down'
+    | 'unanswered'
+    | 'migration';
+  /** A sentence with the facts, and what to do. */
+  readonly message: string;
+}
+
+/** The versions of one machine of `defineMachine` in the cluster. */
+export interface MachineVersions {
+  /** Its name in the option `machines`, or `stateMachine`. */
+  readonly machine: string;
+  /** The versions that each node has the code of, and its `holdVersions`. */
+  readonly nodes: readonly {
+    readonly nodeId: NodeId;
+    readonly oldestVersion: number;
+    readonly newestVersion: number;
+    readonly heldVersion: number | undefined;
+  }[];
+  /** The partitions in each version, ascending. Version 0 stands for none, or an unknown one. */
+  readonly versions: readonly {
+    readonly version: number;
+    readonly partitionIds: readonly PartitionId[];
+  }[];
+  /** What keeps partitions from the newest version that any node has. */
+  readonly heldBackBy: readonly VersionObstacle[];
+  /**
+   * The oldest version that a replica may need at its next start. The code of earlier versions may
+   * be deleted, unless a backup needs it. Undefined if a member has not answered.
+   */
+  readonly neededVersion: number | undefined;
+}

@@ -1,0 +1,172 @@
+// The switch of a partition to a later version of its machine, on whole nodes.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ones as other } from '../support/named-cluster.ts';
+import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import {
+  countedCluster,
+  countsAt,
+  deploy,
+  inHundredths,
+  secondWith,
+  v1,
+  v2,
+  v2Alone,
+  v3,
+} from '../support/versioned-machines.ts';
+
+const key = 'key 0';
+
+/** Calls the command that version 2 has added. */
+function reset(cluster: NodeCluster, nodeId: string, machine = v2): Promise<boolean> {
+  return cluster.drive(cluster.node(nodeId).service(machine).reset({ key: 'other' }));
+}
+
+async function assertRefused(cluster: NodeCluster, nodeId: string, message: RegExp, machine = v2) {
+  const beganMs = cluster.time.monotonicMs();
+  await assert.rejects(reset(cluster, nodeId, machine), { code: 'MACHINE_VERSION', message });
+  assert.ok(cluster.time.monotonicMs() - beganMs <= 5 * electionMs);
+}
+
+function stoppedIn(cluster: NodeCluster, nodeId: string): string[] {
+  const { partitions } = cluster.node(nodeId).status();
+  return partitions.flatMap(({ stopped }) => stopped ?? []);
+}
+
+test('a partition switches when its last replica has the code, and a new command waits for that', async () => {
+  await using cluster = await countedCluster({ partitions: 3 });
+  await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+  await assertRefused(cluster, 'a', /"c" runs version 1; deploy the newer code/);
+  assert.deepEqual(await countsAt(cluster, 'a'), [1]);
+  await cluster.restart('c', { stateMachine: v2 });
+  assert.equal(await reset(cluster, 'c'), false);
+  await cluster.run(3 * electionMs);
+  assert.deepEqual(await countsAt(cluster, 'b'), [100]);
+  for (const partitionId of [1, 2, 3])
+    assert.equal((await cluster.drive(cluster.node('a').verify(partitionId))).outcome, 'equal');
+});
+
+test('a replica that is down blocks the switch until it is removed', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+  await cluster.crash('c');
+  await cluster.run(5 * electionMs);
+  await assertRefused(cluster, 'a', /"c" is down; start it, or remove it/);
+  await cluster.drive(cluster.node('a').setMembers(['a', 'b']));
+  assert.equal(await reset(cluster, 'a'), false);
+});
+
+test('a learner blocks the switch, and so does a member without a replica while it runs', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+  await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'addLearner', nodeId: 'c' }]));
+  await cluster.crash('c');
+  await cluster.run(5 * electionMs);
+  await assertRefused(cluster, 'a', /"c" is down/);
+  await cluster.open('c');
+  await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'remove', nodeId: 'c' }]));
+  await cluster.run(5 * electionMs);
+  await assertRefused(cluster, 'a', /"c" runs version 1/);
+  assert.deepEqual(await countsAt(cluster, 'c', v1), [1]);
+  await cluster.crash('c');
+  assert.equal(await reset(cluster, 'a'), false);
+
+  // The refusal of a call from old code does not use up its idempotency key.
+  const options = { idempotencyKey: 'once' };
+  await assert.rejects(cluster.drive((await cluster.open('c')).service(v1).add({ key }, options)), {
+    code: 'MACHINE_VERSION',
+    message: /deploy the newer code on this node/,
+  });
+  assert.equal(await cluster.drive(cluster.node('a').service(v2).add({ key }, options)), 200);
+});
+
+test('a new partition begins with the version that all can run, whoever calls it first', async () => {
+  await using cluster = nodeCluster({ settings: { stateMachine: v2 } });
+  await cluster.drive(
+    Promise.all([cluster.begin('a'), cluster.begin('b'), cluster.begin('c', { stateMachine: v1 })]),
+  );
+  assert.equal(await cluster.drive(cluster.node('a').service(v2).add({ key })), 1);
+  assert.deepEqual(stoppedIn(cluster, 'c'), []);
+
+  await using fresh = nodeCluster({ settings: { stateMachine: v2 } });
+  await fresh.openAll();
+  assert.equal(await reset(fresh, 'b'), false);
+});
+
+test('holdVersions keeps the way back, and allows the versions up to its own', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2, { holdVersions: { stateMachine: 1 } });
+  await assertRefused(cluster, 'b', /"a" holds version 1; restart it without holdVersions/);
+  assert.equal(await cluster.drive(cluster.node('a').service(v2).add({ key })), 2);
+  await deploy(cluster, v1);
+  assert.deepEqual(await countsAt(cluster, 'c', v1), [2, 1]);
+  await deploy(cluster, v3, { holdVersions: { stateMachine: 2 } });
+  assert.deepEqual(await countsAt(cluster, 'c', v3), [200, 100]);
+  await deploy(cluster, v2);
+  assert.deepEqual(await countsAt(cluster, 'c'), [200, 100]);
+  for (const holdVersions of [{ shows: 1 }, { stateMachine: 0 }, 1 as never])
+    await assert.rejects(cluster.restart('a', { holdVersions }), { code: 'INVALID_OPTION' });
+});
+
+for (const isStored of [false, true])
+  test(`older code stops only its replica, and loses nothing, ${isStored ? 'at its snapshot' : 'in its log'}`, async () => {
+    await using cluster = await countedCluster({ settings: { machines: { other } } });
+    await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+    await cluster.restart('c', { stateMachine: v2 });
+    await reset(cluster, 'c');
+    if (isStored) await cluster.run(5 * electionMs);
+    await deploy(cluster, v1, { nodeIds: ['c'] });
+    const [message = '', ...more] = stoppedIn(cluster, 'c');
+    assert.match(message, /needs version 2 .* ends at version 1; deploy the newer code/);
+    assert.deepEqual(more, []);
+    assert.equal(await cluster.drive(cluster.node('c').route(key, other).replicate(key)), 1);
+    assert.equal(await cluster.drive(cluster.node('a').service(v2).add({ key })), 200);
+    await deploy(cluster, v2, { nodeIds: ['c'] });
+    assert.deepEqual(await countsAt(cluster, 'c'), [200, 100]);
+    assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
+  });
+
+test('a node that has deleted previous too early stops, and keeps the others from switching', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2Alone, { nodeIds: ['c'] });
+  assert.match(stoppedIn(cluster, 'c')[0] ?? '', /put the earlier definition back as `previous`/);
+  await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+  await assertRefused(cluster, 'a', /"c" lacks version 1/);
+  await deploy(cluster, v2, { nodeIds: ['c'] });
+  assert.deepEqual(await countsAt(cluster, 'c'), [100]);
+});
+
+test('a migration that throws stops no replica, even while its correction is deployed', async () => {
+  const broken = secondWith((counts) => {
+    counts.clear();
+    throw new RangeError('no hundredths');
+  });
+  await using cluster = await countedCluster();
+  await deploy(cluster, broken);
+  await assertRefused(cluster, 'a', /failed on trial on "[abc]": no hundredths/, broken);
+  assert.deepEqual(await countsAt(cluster, 'a', broken), [1]);
+  await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
+  await assertRefused(cluster, 'a', /failed on trial on "c"/);
+  await deploy(cluster, v2, { nodeIds: ['c'] });
+  assert.deepEqual(await countsAt(cluster, 'a'), [100]);
+});
+
+test('a migration whose state cannot be stored fails its trial', async () => {
+  const odd = secondWith((counts) => inHundredths(counts).set('odd', (() => {}) as never));
+  await using cluster = await countedCluster({ nodes: 1 });
+  await deploy(cluster, odd);
+  await assertRefused(cluster, 'a', /failed on trial on "a": .*function/, odd);
+});
+
+test('the old code may be deleted after the switch, although the log still has its entries', async () => {
+  await using cluster = await countedCluster({ nodes: 4, firstMembers: 3 });
+  await deploy(cluster, v2);
+  await deploy(cluster, v2Alone);
+  await cluster.open('d', { join: ['127.0.0.1:1'], stateMachine: v2Alone });
+  await cluster.run(20 * electionMs);
+  for (const nodeId of cluster.nodeIds) assert.deepEqual(stoppedIn(cluster, nodeId), []);
+  assert.deepEqual(await countsAt(cluster, 'd', v2Alone), [100]);
+  const { outcome, partitions } = await cluster.drive(cluster.node('a').verify(1));
+  assert.deepEqual([outcome, partitions[0]?.groups[0]?.length], ['equal', 4]);
+});
