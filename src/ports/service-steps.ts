@@ -12,7 +12,9 @@ export interface Agenda {
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
-  /** When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it. */
+  /**
+   * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
+   */
   readonly dueMs: number | undefined;
 }
 

@@ -33,7 +33,9 @@ export interface Member {
   readonly replicaId: ReplicaId;
   /** Undefined without an answer. A partition that the member does not know yet is left out. */
   readonly facts: ReadonlyMap<PartitionId, Facts> | undefined;
-  /** A member that was `lost` a moment ago, or not found yet after a start, may still be running. */
+  /**
+   * A member that was `lost` a moment ago, or not found yet after a start, may still be running.
+   */
   readonly contact: 'heard' | 'lost' | 'down';
 }
 

@@ -24,7 +24,9 @@ export function reviewSwitch(replicas: Replicas, partition: Partition): void {
   agendas.surveyAtTick = 0;
 }
 
-/** Called at every tick. While a partition is behind, the members are asked per election timeout. */
+/**
+ * Called at every tick. While a partition is behind, the members are asked per election timeout.
+ */
 export function tickSwitches(replicas: Replicas): void {
   const { agendas, node, settings } = replicas;
   if (agendas.behind.size === 0 || agendas.isSurveying || node.tickCount < agendas.surveyAtTick)

@@ -19,7 +19,9 @@ interface TrialRequest {
   readonly version: number;
 }
 
-/** A result holds for this many election timeouts, and this many times as long as its trial took. */
+/**
+ * A result holds for this many election timeouts, and this many times as long as its trial took.
+ */
 const validFactor = 30;
 /** Election timeouts that a trial waits for the applier. */
 const pauseElectionsMax = 10;

@@ -183,8 +183,9 @@ export interface NodeOptions {
    */
   readonly holdGeneration?: number;
   /**
-   * Keeps machines from [switching](docs/build/versions.md#keep-the-way-back) beyond a version, such
-   * as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine` for that option's machine.
+   * Keeps machines from [switching](docs/build/versions.md#keep-the-way-back) beyond a version,
+   * such as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine` for that option's
+   * machine.
    */
   readonly holdVersions?: Readonly<Record<string, number>>;
   /**
