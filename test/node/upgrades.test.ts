@@ -104,7 +104,8 @@ test('only the use of a stored feature ends the way back, and restarts do not fo
     assert.deepEqual((await statusAt(cluster)).wayBack, {
       generation,
       endedBy,
-      isCertain: true,
+      // A lone node cannot tell whether a partition has used a later feature.
+      isCertain: generation < 4,
       waitsFor: [],
     });
   await assertWayBack(1, []);
