@@ -1,6 +1,6 @@
 // `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno | guides …]`: npm installs
 // the package as users do, from a packed file, with its optional packages and without, and from
-// Git. There the README's cluster runs on the oldest version of Node.js that `engines` admits and
+// Git. There the README's example runs on the oldest version of Node.js that `engines` admits and
 // on the newest of each line since, and a larger program with each toolchain. `guides` runs the
 // examples that need Fastify, Vitest or Jest. Node.js and the toolchains are packages too, and stay
 // in `.kommander/`.
@@ -67,7 +67,7 @@ async function tryInstallation(name: string, flags: readonly string[]): Promise<
   writeFileSync(path.join(project, 'package.json'), '{ "private": true, "type": "module" }');
   run('npm', ['install', ...quiet, ...flags], project);
   for (const node of nodes) {
-    writeFileSync(path.join(project, 'cluster.js'), await readmeProgram());
+    writeFileSync(path.join(project, 'cluster.js'), readmeProgram());
     const limits = { encoding: 'utf8', timeout: 60_000 } as const;
     const { stdout, stderr } = spawnSync(node, ['cluster.js'], { cwd: project, ...limits });
     const version = run(node, ['--version'], project).trim();

@@ -1,5 +1,5 @@
 // The package as its users get it, on the oldest Node.js that it promises to run on: what is in it,
-// that the README's cluster runs as it stands there, with the optional packages and without, and
+// that the README's example runs as it stands there, with the optional packages and without, and
 // that every kind of program finds the code and its types. `npm run test:package` does the long
 // version: npm, Git and newer versions of Node.js.
 
@@ -61,14 +61,16 @@ test('the package has all that its exports and pages lead to, and neither tests 
 });
 
 test(
-  'the cluster of the README has at most 25 lines, runs, and prints what it says',
+  'the example of the README has at most 20 lines, runs, and prints what it says',
   onOldestNode,
   async () => {
     const [example] = fencesOf(read('README.md')).filter(({ language }) => language === 'js');
     const written = example?.text.split('\n').filter((line) => line.trim() !== '') ?? [];
-    assert.ok(written.length <= 25, `the block has ${written.length} lines`);
+    assert.ok(written.length <= 20, `the block has ${written.length} lines`);
     await using project = await userProject(files, { withOptional: true });
-    assert.match(await run(project.directory, 'cluster.mjs', await readmeProgram()), readmeOutput);
+    assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
+    const again = await run(project.directory, 'cluster.mjs', readmeProgram());
+    assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
   },
 );
 
@@ -92,7 +94,7 @@ test('it serves the dashboard, and every file that this leads to', onOldestNode,
 
 test('without its optional packages it runs on segment files', onOldestNode, async () => {
   await using project = await userProject(files, { withOptional: false });
-  assert.match(await run(project.directory, 'cluster.mjs', await readmeProgram()), readmeOutput);
+  assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
 });
 
 test(

@@ -465,6 +465,22 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'lowestCatchUp', change: { returns: 'undefined' } }],
   },
   {
+    id: 'timer-stays-in-both-halves',
+    says: 'A split leaves every timer in both partitions.',
+    profile: 'ranges',
+    model: 'timers',
+    seed: 1,
+    places: [{ function: 'partOf', beside: 'initialState', change: { condition: 'always' } }],
+  },
+  {
+    id: 'timer-fires-early',
+    says: 'A step fires timers that are not due yet.',
+    profile: 'quick',
+    model: 'timers',
+    seed: 1,
+    places: [{ function: 'applyStep', beside: 'applyEntry', change: { only: 'left', of: '||' } }],
+  },
+  {
     id: 'wrong-time-stays',
     says: 'The time of a node follows every jump of its wall clock, and its timestamps never come back.',
     profile: 'everything',

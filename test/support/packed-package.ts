@@ -8,7 +8,6 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { fencesOf, read, root } from './pages.ts';
-import { freePorts } from './ports.ts';
 
 interface PackageJson {
   readonly exports: Readonly<Record<string, string>>;
@@ -55,17 +54,12 @@ export async function userProject(
   };
 }
 
-/** The first example of the README, on free ports. */
-export async function readmeProgram(): Promise<string> {
+/** The first example of the README. */
+export function readmeProgram(): string {
   const [fence] = fencesOf(read('README.md')).filter(({ language }) => language === 'js');
   if (fence === undefined) throw new Error('the README has no example');
-  const ports = [...new Set(fence.text.match(/(?<=127\.0\.0\.1:)\d+/g))];
-  const free = await freePorts(ports.length);
-  return fence.text.replaceAll(/(?<=127\.0\.0\.1:)\d+/g, (port) =>
-    String(free[ports.indexOf(port)]),
-  );
+  return fence.text;
 }
 
 /** What it prints. */
-export const readmeOutput =
-  /^(?:the addition is on a quorum of disks; the total is (?:14|28|42)\n){3}$/;
+export const readmeOutput = /^\{ refusal: undefined, result: 'Ada' \}\n$/;

@@ -13,7 +13,7 @@ import { TimerHeap } from './timer-heap.ts';
 
 export interface Contents {
   state: object;
-  header: Header;
+  readonly header: Header;
   readonly timers: TimerHeap;
   readonly journal: JournalList;
 }

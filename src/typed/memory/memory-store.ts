@@ -239,8 +239,14 @@ function statesOf({ definition: { stateCodec, compare } }: Version): StateStore<
   return stateCodec === undefined ? tableStore(compare !== false) : codecStore(stateCodec, compare);
 }
 
-function keptOf({ header, timers, journal }: Contents): Kept {
-  return { header, timers: timers.heap, journal: journal.records };
+/** Estimates of the heap are remembered by object, so the same contents must give the same one. */
+const keptViews = new WeakMap<Contents, Kept>();
+
+function keptOf(contents: Contents): Kept {
+  const { header, timers, journal } = contents;
+  const kept = keptViews.get(contents) ?? { header, timers: timers.heap, journal: journal.records };
+  keptViews.set(contents, kept);
+  return kept;
 }
 
 function* joined(first: Iterable<Uint8Array>, second: Iterable<Uint8Array>): Steps {
