@@ -146,6 +146,58 @@ test('splits, merges, tickets and keyed calls stay within a machine, also after 
   assert.equal(namesIn(cluster.node('b')), 'ones tens tens');
 });
 
+test('a partition that is ahead of the map, or has left it, keeps its machine at a restart', async () => {
+  const made = new Set<number>();
+  const tracked = (id: number) => {
+    made.add(id);
+    return tens();
+  };
+  await using cluster = await namedCluster({ machines: { tens } });
+  const a = cluster.node('a');
+  await cluster.drive(addToAll(a, tens));
+  for (const partitionId of [0, 2]) await cluster.makeLeader('a', partitionId);
+  let cutId: number | undefined = 0;
+  cluster.network.dropWhen(
+    ({ to, frame }) =>
+      to === 'c' &&
+      frame.items.some((item) =>
+        item.kind === 'raft'
+          ? item.partitionId === cutId
+          : cutId === 0 && item.kind === 'callResponse',
+      ),
+  );
+  const restart = async (): Promise<readonly number[]> => {
+    await cluster.run(2 * electionMs);
+    await cluster.close('c');
+    made.clear();
+    return (await cluster.open('c', { machines: { tens: tracked } })).partitionIds();
+  };
+  await cluster.drive(a.splitPartition(tens));
+  assert.deepEqual(
+    [await restart(), [...made]],
+    [
+      [0, 2],
+      [2, 3],
+    ],
+  );
+  cutId = undefined;
+  await cluster.until(() => cluster.node('c').partitionIds().length === 3, 'c has the map');
+  // A hold keeps the source of the merge in the store.
+  cluster
+    .node('c')
+    .retain(3, (cluster.node('c').status().partitions[2]?.lastIndex ?? 0) + 1, 'test');
+  await cluster.drive(a.mergePartitions(tens));
+  assert.deepEqual(
+    [await restart(), [...made]],
+    [
+      [0, 2],
+      [2, 3],
+    ],
+  );
+  const c = await cluster.restart('c');
+  assert.deepEqual(await cluster.drive(countsOf(c, tens)), [10]);
+});
+
 test('a new name waits for the last node of the earlier deployment, and says so', async () => {
   await using cluster = await namedCluster({ machines: { ones } });
   await cluster.drive(addToAll(cluster.node('a'), ones));

@@ -19,11 +19,15 @@ const seedsMax = 30;
  * Runs short seeds until they have reached all states. Which seed reaches which changes with the
  * sources.
  */
-async function reach(profile: ProfileName, states: readonly CoverageState[]): Promise<void> {
+async function reach(
+  profile: ProfileName,
+  states: readonly CoverageState[],
+  durationMs = 3_000,
+): Promise<void> {
   const faults = { ...profiles[profile], offPercent: 0, gapMs: [120] };
   let missing = states;
   for (let seed = 1; seed <= seedsMax && missing.length > 0; seed++) {
-    const sum = await reached(profile, [seed], { faults, durationMs: 3_000, clients: 2, nodes: 4 });
+    const sum = await reached(profile, [seed], { faults, durationMs, clients: 2, nodes: 4 });
     missing = missing.filter((state) => sum[state] === 0);
   }
   assert.deepEqual(missing, []);
@@ -36,7 +40,7 @@ test('nodes join while partitions are split', () =>
   reach('elastic', ['splitDone', 'learnerPromoted']));
 
 test('named machines get their partitions among faults, and keep their keys apart', () =>
-  reach('named', ['splitDone']));
+  reach('named', ['writeForwarded'], 1_500));
 
 test('partitions fall asleep and wake up among faults', () =>
   reach('idle', ['replicaWoken', 'crashAsleep']));
