@@ -2,6 +2,7 @@
 // such a directory later. The nodes use real files and ports of this machine.
 
 import assert from 'node:assert/strict';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import {
@@ -100,6 +101,8 @@ test('the offline commands work on the directory, and a backup comes back under 
   await add(node, 5);
   await saveBackup(node.backup(), backup);
   await node.close();
+  await mkdir(join(data, 'state'));
+  await writeFile(join(data, 'state', 'database'), 'rows');
   const [a = ''] = await endpoints(1);
   for (const words of [
     ['wal', 'inspect', data],
@@ -110,6 +113,7 @@ test('the offline commands work on the directory, and a backup comes back under 
     const { code, stderr } = await runCommand(words);
     assert.equal(code, 0, stderr);
   }
+  assert.equal(await readFile(join(converted, 'state', 'database'), 'utf8'), 'rows');
   for (const options of [{ data: converted }, { data: restored, nodeId: 'a', members: { a } }]) {
     const copy = await open(t, options);
     assert.equal(await add(copy, 1), 6);

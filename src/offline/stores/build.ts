@@ -2,8 +2,8 @@
 // written, read again and compared. If a tool is interrupted, it leaves nothing that a node could
 // mistake for its log.
 
-import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { constants, cp, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../../raft/types.ts';
@@ -15,8 +15,14 @@ import {
   type SurveyedPartition,
   surveyStore,
 } from '../../wal/closed/store-survey.ts';
-import { publishMark, syncDirectory, withholdMark } from '../../wal/directory/store-directory.ts';
-import { unlessMissing } from '../../wal/files/files.ts';
+import {
+  publishMark,
+  stateFolderName,
+  syncDirectory,
+  syncFile,
+  withholdMark,
+} from '../../wal/directory/store-directory.ts';
+import { isOutOfSpace, unlessMissing } from '../../wal/files/files.ts';
 import type { WalEngine } from './engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
 
@@ -33,8 +39,8 @@ export async function buildStore(build: {
   readonly engine: WalEngine;
   readonly draft: string;
   /**
-   * The store from which the bases come. Their snapshots are copied as well. Or a function that
-   * writes them.
+   * The store from which the bases come. Their snapshots and databases are copied as well. Or a
+   * function that writes them.
    */
   readonly source: string | ((snapshots: SnapshotStore) => Promise<void>);
   readonly items: AsyncIterable<StoreItem>;
@@ -61,6 +67,7 @@ export async function buildStore(build: {
         { code: 'WAL_FAILED', details: { path: draft } },
       );
     }
+    if (typeof source === 'string') await copyStates(source, draft);
     await publishMark(draft);
   } catch (error) {
     await rm(draft, { recursive: true, force: true });
@@ -116,6 +123,24 @@ export function differences(expected: StoreSurvey, found: StoreSurvey): string[]
     if (one.get(id) !== other.get(id)) problems.push(`partition ${id} differs`);
   }
   return problems;
+}
+
+/** A base may have no snapshot, because its state is only in the database of a service. */
+async function copyStates(source: string, draft: string): Promise<void> {
+  const [from, to] = [join(source, stateFolderName), join(draft, stateFolderName)];
+  if ((await namesIn(from)) === undefined) return;
+  try {
+    await cp(from, to, { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE });
+    for (const entry of await readdir(to, { recursive: true, withFileTypes: true }))
+      await (entry.isDirectory() ? syncDirectory : syncFile)(join(entry.parentPath, entry.name));
+    await syncDirectory(to);
+  } catch (cause) {
+    throw new KommanderError(`the databases in ${from} cannot be copied: ${String(cause)}`, {
+      code: isOutOfSpace(cause) ? 'DISK_FULL' : 'WAL_FAILED',
+      details: { path: from },
+      cause,
+    });
+  }
 }
 
 async function makeDirectory(draft: string): Promise<void> {

@@ -16,6 +16,9 @@ const markName = 'KOMMANDER';
 const draftName = 'KOMMANDER.draft';
 const unfinishedName = 'KOMMANDER.unfinished';
 
+/** The folder of a data directory in which services keep their databases. */
+export const stateFolderName = 'state';
+
 /** Which engine wrote a store. */
 export interface StoreFormat {
   readonly engine: string;
