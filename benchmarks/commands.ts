@@ -1,16 +1,17 @@
 // What does each convenience add to a write? The CPU time of one write, with three nodes in this
 // process, in memory, and the callers on the leader. `raw` gives 100 bytes to a machine that only
-// counts. The others put 100 bytes of JSON into a map of a typed machine: by partition, by key, and
-// by key with `retry`. The cases take turns, and each reports its median. It fails if a goal is
+// counts. The others put 100 bytes of JSON into a map of a typed machine: by partition, by key, by
+// key with `retry`, and as a command of a service, which is routed and retried too. The cases take turns, and each reports its median. It fails if a goal is
 // missed.
 //
-//   npm run bench -- commands [--cases raw,typed,routed,retried] [--in-flight 512] [--writes 50000] [--repeat 7]
+//   npm run bench -- commands [--cases raw,typed,routed,retried,service] [--in-flight 512] [--writes 50000] [--repeat 7]
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import {
+  command,
   defineMachine,
   type KommanderNode,
   type NodeOptions,
@@ -22,7 +23,7 @@ import { memoryWal } from '../src/wal/memory.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
 import { median } from './support/statistics.ts';
 
-const caseNames = ['raw', 'typed', 'routed', 'retried'] as const;
+const caseNames = ['raw', 'typed', 'routed', 'retried', 'service'] as const;
 type CaseName = (typeof caseNames)[number];
 
 const { values } = parseArgs({
@@ -39,7 +40,7 @@ const writeCount = numberOf('writes', values.writes, { min: 1, max: 10_000_000 }
 const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
 
 /** In multiples of a raw write, with 512 writes in flight. */
-const goals: Partial<Record<CaseName, number>> = inFlight === 512 ? { retried: 3 } : {};
+const goals: Partial<Record<CaseName, number>> = inFlight === 512 ? { retried: 3, service: 3 } : {};
 const warmUpRounds = 2;
 
 interface Put {
@@ -57,6 +58,15 @@ const map = defineMachine({
   apply: (state, put: Put) => state.set(put.key, put.value).size,
 });
 
+const service = defineMachine({
+  initial: () => new Map<string, string>(),
+  commands: {
+    put: command({ key: (put: Put) => put.key }, (state: Map<string, string>, put: Put) => {
+      return state.set(put.key, put.value).size;
+    }),
+  },
+});
+
 function counter(): StateMachine {
   let count = 0;
   return {
@@ -70,12 +80,14 @@ function counter(): StateMachine {
 
 await using stack = new AsyncDisposableStack();
 const [rawNode, typedNode] = [await openLeader(counter), await openLeader(map)];
+const handle = (await openLeader(service)).service(service);
 const partition = typedNode.partition(1, map);
 const writers: Record<CaseName, (key: string) => Promise<unknown>> = {
   raw: () => rawNode.replicate(1, 'put', bytes),
   typed: (key) => partition.replicate({ key, value }),
   routed: (key) => typedNode.route(key, map).replicate({ key, value }),
   retried: (key) => typedNode.route(key, map).replicate({ key, value }, { retry: true }),
+  service: (key) => handle.put({ key, value }),
 };
 
 const cases = names.map((name) => ({ name, rounds: [] as number[] }));

@@ -204,7 +204,15 @@ function report(measured: Case, cases: readonly Case[]): void {
     ...ratioTo(etcd, 'etcd', call === 'put' ? putGoal : 0),
     ...ratioTo(puts, 'puts', 3),
     ...ratioTo(name === 'kommander' ? compared : undefined, release, 0),
+    ...(name === 'kommander' && compared ? [cpuRatio(measured, compared)] : []),
   ]);
+}
+
+/** How many calls get by with the CPU time that all processes of `other` take for one. */
+function cpuRatio({ rounds }: Case, other: Case): string {
+  const microsOf = (round: Round): number => round.clientMicros + round.serverMicros;
+  const ratios = rounds.map((round, at) => microsOf(other.rounds[at] as Round) / microsOf(round));
+  return `, ${median(ratios).toFixed(2)} × by CPU time`;
 }
 
 function printRow([first = '', ...cells]: readonly string[]): void {

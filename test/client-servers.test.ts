@@ -80,6 +80,45 @@ test('any key and value is written, read, listed, watched and deleted, though ev
   await assert.rejects(createClient({ urls: [url] }).status(), { code: 'NOT_AUTHENTICATED' });
 });
 
+test('a group whose answer or request is lost before a split takes effect once', async (t) => {
+  const url = await singleServer(t, { partitions: 1 });
+  let loss: 'answer' | 'request' | undefined;
+  const client = createClient({
+    urls: [url],
+    batch: true,
+    async fetch(target, init) {
+      const isGroup = Buffer.from((init.body ?? '') as string).includes('"group"');
+      const lost = isGroup ? loss : undefined;
+      if (lost === undefined) return await fetch(target, init);
+      loss = undefined;
+      if (lost === 'answer') await (await fetch(target, init)).text();
+      await fetch(`${url}/v1/partitions/1/split`, { method: 'POST', body: '{}' });
+      throw new TypeError('the connection broke');
+    },
+  });
+  const keys = Array.from({ length: 32 }, (_, at) => `key-${at}`);
+  for (const lost of ['answer', 'request'] as const) {
+    const before = await Promise.all(keys.map((key) => client.put(key, 'old')));
+    loss = lost;
+    // A second effect would fail the condition.
+    const puts = keys.map((key, at) => client.put(key, lost, { ifIndex: before[at]?.index ?? 0 }));
+    const refused = assert.rejects(client.put('key-0', '', { ifIndex: 0 }), {
+      code: 'CONDITION_FAILED',
+    });
+    const written = await Promise.all(puts);
+    await refused;
+    assert.deepEqual(
+      new Set(written.map(({ repeated }) => repeated)),
+      new Set([lost === 'answer']),
+    );
+    for (const [at, key] of keys.entries()) {
+      const found = await client.get(key);
+      assert.deepEqual([found?.text(), found?.index], [lost, written[at]?.index]);
+    }
+    assert.equal(loss, undefined);
+  }
+});
+
 test('calls keep their connections, and a refused one is known to have sent nothing', async (t) => {
   const sockets = new Set<unknown>();
   const url = await listening(t, ({ socket }, response) => {

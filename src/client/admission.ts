@@ -52,7 +52,7 @@ export function newAdmission(): Admission {
 export async function whenAdmitted<Result>(
   { admission, timeoutMs: usualMs }: { readonly admission: Admission; readonly timeoutMs: number },
   { signal, timeoutMs = usualMs }: CallOptions,
-  call: (limits: CallOptions) => Promise<Result>,
+  call: (limits: CallOptions & { readonly timeoutMs: number }) => Promise<Result>,
 ): Promise<Result> {
   let period = admission.waiting.size === 0 ? tryEnter(admission) : undefined;
   let waitedMs = 0;

@@ -7,7 +7,7 @@ import type { Admission } from './admission.ts';
 import type { ClientOptions } from './api.ts';
 import { type Batcher, joinBatch, takesBatches } from './batching.ts';
 import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './protocol/answers.ts';
-import type { Operation } from './protocol/batch.ts';
+import type { Group, Operation } from './protocol/batch.ts';
 import { alarm } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
 import { noteHeaders, type Server } from './servers.ts';
@@ -20,8 +20,13 @@ export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
 
 export interface Request<Result> {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
-  /** @param ageMs since the first attempt that may have taken effect; otherwise 0 */
-  readonly path: (ageMs: number) => string;
+  /**
+   * Absent for a group, which can only be a part of a batch, and ends with its first failure unless
+   * an attempt may have taken effect.
+   *
+   * @param ageMs since the first attempt that may have taken effect; otherwise 0
+   */
+  readonly path?: (ageMs: number) => string;
   readonly headers?: () => Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
   /**
@@ -32,9 +37,9 @@ export interface Request<Result> {
   /** The leader of this key is asked first. */
   readonly key?: string | undefined;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
-  readonly take: (reply: Reply, server: Server) => Promise<Result | undefined>;
+  readonly take?: ((reply: Reply, server: Server) => Promise<Result | undefined>) | undefined;
   /** The same as `path` and `take`, for a request that can be a part of a batch. */
-  readonly operation?: ((ageMs: number) => Operation) | undefined;
+  readonly operation?: ((ageMs: number) => Operation | Group) | undefined;
   readonly takeOutcome?: (outcome: Fields) => Result | undefined;
 }
 
@@ -88,6 +93,10 @@ export async function outcomeOf<Result>(
     if (joined instanceof KommanderError) outcome = joined;
     else if (joined) outcome = request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200);
   }
+  if (request.path === undefined)
+    return outcome === undefined || isUnknownOperation(outcome)
+      ? earlierRelease(server.url)
+      : outcome;
   outcome ??= await exchange(
     call,
     attempt,
@@ -135,20 +144,23 @@ async function exchange<Result>(
     attempt.isTransferring = true;
     if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
       noteHeaders(caller.servers, server, reply.headers);
-    if (reply.ok) return (await request.take(reply, server)) ?? strangeAnswer(url, reply.status);
+    if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
-    if (!isOfEarlierRelease(error)) return error;
-    const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
-    return new KommanderError(message, {
-      code: 'UPGRADE_NEEDED',
-      details: { peer: url },
-      cause: error,
-    });
+    return isOfEarlierRelease(error) ? earlierRelease(url, error) : error;
   } catch (error) {
     return noAnswer(url, error);
   } finally {
     cancel();
   }
+}
+
+function earlierRelease(url: string, cause?: KommanderError): KommanderError {
+  const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
+  return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url }, cause });
+}
+
+function isUnknownOperation(outcome: unknown): boolean {
+  return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'op';
 }
 
 /** Every release refuses the parameters that it does not know. Their values were checked here. */

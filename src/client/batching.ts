@@ -14,10 +14,10 @@ import {
   strangeAnswer,
   timePassed,
 } from './protocol/answers.ts';
-import { batchLimits, type Operation, type OutcomeLine } from './protocol/batch.ts';
+import { batchLimits, type Group, type Operation, type OutcomeLine } from './protocol/batch.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import { type Sending, send } from './sending.ts';
-import { noteLeader, type Server, type Servers } from './servers.ts';
+import { noteLeader, noteRange, type Server, type Servers } from './servers.ts';
 
 /**
  * The next batch gathers attempts until the previous batch has its first answer, but for at most
@@ -45,7 +45,7 @@ export interface Batcher extends Pick<ClientOptions, 'fetch'> {
 }
 
 interface Attempt {
-  readonly operation: Operation;
+  readonly operation: Operation | Group;
   readonly credentials: Readonly<Record<string, string>>;
   readonly limitMs: number;
   readonly signal: AbortSignal | undefined;
@@ -55,7 +55,7 @@ interface Attempt {
 type Result = Fields | KommanderError | undefined;
 
 interface Member {
-  readonly operation: Operation;
+  readonly operation: Operation | Group;
   /** Undefined once it has its result. */
   resolve: ((result: Result) => void) | undefined;
   cancelAlarm: (() => void) | undefined;
@@ -64,6 +64,8 @@ interface Member {
 interface Batch extends Pick<Attempt, 'credentials'> {
   readonly server: Server;
   members: Member[];
+  /** Its operations, of which a group counts as its writes. */
+  count: number;
   /** An upper bound of the bytes of the request's body. */
   bytes: number;
   sending: Sending | undefined;
@@ -92,20 +94,30 @@ export function joinBatch(
 }
 
 function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
-  const { key, value = '', valueBase64 = '' } = operation;
+  const writes = operation.op === 'group' ? operation.writes : [operation];
+  let bytes = 1_024;
   // JSON takes up to six bytes for a character.
-  const bytes = 1_024 + 6 * (key.length + value.length) + valueBase64.length;
+  for (const { key, value = '', valueBase64 = '' } of writes)
+    bytes += 128 + 6 * (key.length + value.length) + valueBase64.length;
   const open = batcher.gathering?.get(server);
   if (
     open !== undefined &&
     open.credentials.authorization === credentials.authorization &&
-    open.members.length < batchLimits.operationsMax &&
+    open.count + writes.length <= batchLimits.operationsMax &&
     open.bytes + bytes <= batchLimits.bytesMax
   ) {
+    open.count += writes.length;
     open.bytes += bytes;
     return open;
   }
-  const batch: Batch = { server, credentials, members: [], bytes, sending: undefined };
+  const batch: Batch = {
+    server,
+    credentials,
+    members: [],
+    count: writes.length,
+    bytes,
+    sending: undefined,
+  };
   batcher.gathering?.set(server, batch);
   void Promise.resolve(server.batchGate).then(() =>
     afterTurn(() => void sendBatch(batcher, batch)),
@@ -117,7 +129,8 @@ function batchFor(batcher: Batcher, server: Server, { operation, credentials }: 
 async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
   if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
   batch.members = batch.members.filter(isWaiting);
-  const failure = batch.members.length > 1 ? await exchange(batcher, batch) : undefined;
+  const isWorthwhile = batch.members.length > 1 || batch.members[0]?.operation.op === 'group';
+  const failure = isWorthwhile ? await exchange(batcher, batch) : undefined;
   for (const member of batch.members) settle(member, failure);
 }
 
@@ -175,7 +188,10 @@ function takeLine({ servers }: Batcher, { server, members }: Batch, line: string
   const { node, leaders = [], outcomes = [] } = fieldsIn(line) as Partial<OutcomeLine>;
   if (typeof node !== 'string') return;
   server.nodeId = node;
-  for (const hint of leaders) noteLeader(servers, hint);
+  for (const hint of leaders) {
+    noteLeader(servers, hint);
+    noteRange(servers, hint);
+  }
   for (const outcome of outcomes) {
     const member = members[outcome.at];
     if (member === undefined) continue;

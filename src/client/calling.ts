@@ -197,7 +197,9 @@ function takeOutcome<Result>(
   if (call.isRefused) return;
   call.hasTransientError ||= isTransient(outcome);
   call.isRefused =
-    (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') || (attempt.isUnsafe && mayHaveWritten);
+    (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') ||
+    (attempt.isUnsafe && mayHaveWritten) ||
+    (call.request.path === undefined && call.open.length === 0);
   // What a node has said explains more than the silence of another.
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;

@@ -8,8 +8,9 @@ import type { Client, ClientOptions } from './api.ts';
 import { checkedUrls, checkedValue, checkOptions, clientOptionTable } from './arguments.ts';
 import { getStatus, getValue, listKeys } from './reading.ts';
 import { serversAt } from './servers.ts';
+import type { Writer } from './sessions.ts';
 import { watchKeys } from './watching.ts';
-import { type Writer, writeOnce } from './writing.ts';
+import { writeOnce } from './writing.ts';
 
 /**
  * A client of the cluster at `urls`. Keep it: it learns where the leaders are.
@@ -28,9 +29,9 @@ export function createClient(clientOptions: ClientOptions): Client {
   return {
     get: (key, options = {}) => getValue(state, key, options).catch(absence),
     put: async (key, value, options = {}) =>
-      await writeOnce(state, { method: 'PUT', key, body: checkedValue(value) }, options),
-    delete: (key, options = {}) =>
-      writeOnce(state, { method: 'DELETE', key }, options).catch(absence),
+      await writeOnce(state, key, checkedValue(value), options),
+    delete: async (key, options = {}) =>
+      await writeOnce(state, key, undefined, options).catch(absence),
     list: (options = {}) => listKeys(state, options),
     watch: (options = {}) => watchKeys(state, options),
     status: (options = {}) => getStatus(state, options),

@@ -2,7 +2,7 @@
 // none that has just failed. Answers name leaders by node id, so a server cannot send the client,
 // and its token, to another address.
 
-import { hashEnd, hashOfKey, type KeyRouting } from '../cluster/hash-ranges.ts';
+import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../cluster/hash-ranges.ts';
 import type { LeaderHint } from './protocol/batch.ts';
 import { stopwatch } from './runtime.ts';
 
@@ -14,6 +14,7 @@ export const avoidedMsMax = 60_000;
  * are forwarded.
  */
 const slotCount = 16_384;
+const rangePattern = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
 
 export interface Server {
   readonly url: string;
@@ -33,12 +34,19 @@ export interface Server {
   failure?: { readonly ageMs: () => number; readonly avoidedMs: number } | undefined;
 }
 
+/** The hashes that a partition has owned in one version of its range. */
+export interface KnownRange extends Hashes {
+  readonly version: number;
+}
+
 export interface Servers {
   readonly all: readonly Server[];
   /** Node ids by slot. */
   readonly leaders: (string | undefined)[];
   /** Leaders by range: hints that `leaders` agrees with. At most `slotCount`. */
   readonly hints: Map<string, string>;
+  /** By slot, as the last answer to a batch has told. */
+  readonly ranges: (KnownRange | undefined)[];
   keyRouting: KeyRouting;
 }
 
@@ -48,6 +56,7 @@ export function serversAt(urls: readonly string[]): Servers {
     all: urls.map((url) => ({ url, origin: new URL(url).origin, heardCount: 0 })),
     leaders,
     hints: new Map(),
+    ranges: Array<KnownRange | undefined>(slotCount),
     keyRouting: 'key',
   };
 }
@@ -79,7 +88,7 @@ export function noteHeaders(servers: Servers, server: Server, headers: Pick<Head
 export function noteLeader(servers: Servers, { leader, range }: LeaderHint): void {
   const { leaders, hints } = servers;
   if (hints.get(range) === leader) return;
-  const parts = /^(key|prefix) (\d{1,10}) (\d{1,10})$/.exec(range);
+  const parts = rangePattern.exec(range);
   if (parts === null) return;
   servers.keyRouting = parts[1] as KeyRouting;
   const [first, last] = [slotOf(Number(parts[2])), slotOf(Number(parts[3]) - 1)];
@@ -88,6 +97,33 @@ export function noteLeader(servers: Servers, { leader, range }: LeaderHint): voi
   if (isChange || hints.size >= slotCount) hints.clear();
   leaders.fill(leader, first, last + 1);
   hints.set(range, leader);
+}
+
+export function noteRange({ ranges }: Servers, { range, rangeVersion: version }: LeaderHint): void {
+  const parts = typeof version === 'number' ? rangePattern.exec(range) : null;
+  if (version === undefined || parts === null) return;
+  const [fromHash, endHash] = [Number(parts[2]), Number(parts[3])];
+  const known = ranges[slotOf((fromHash + endHash) / 2)];
+  if (known?.version === version && known.fromHash === fromHash && known.endHash === endHash)
+    return;
+  ranges.fill({ fromHash, endHash, version }, slotOf(fromHash), slotOf(endHash - 1) + 1);
+}
+
+/** The range of a key, if an answer has told it. It may be outdated. */
+export function rangeOf({ ranges, keyRouting }: Servers, key: string): KnownRange | undefined {
+  const hash = hashOfKey(key, keyRouting);
+  const range = ranges[slotOf(hash)];
+  return range !== undefined && hash >= range.fromHash && hash < range.endHash ? range : undefined;
+}
+
+/** Until the next answer about the range, its writes go alone. */
+export function forgetRange({ ranges }: Servers, range: KnownRange): void {
+  for (
+    let slot = slotOf(range.fromHash);
+    slot <= slotOf(Math.min(range.endHash, hashEnd) - 1);
+    slot++
+  )
+    if (ranges[slot] === range) ranges[slot] = undefined;
 }
 
 export function noteFailure(server: Server, wasSilent = true): void {

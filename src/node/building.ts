@@ -51,7 +51,7 @@ import {
   storedPromises,
   storeMeta,
 } from './replica/index.ts';
-import { newServices, noteUnwatched, serviceTopics } from './services/index.ts';
+import { newServices, noteUnwatched, sendAllGathered, serviceTopics } from './services/index.ts';
 import type { EventHub, NodeListeners, NodeSettings, Shared } from './shared/index.ts';
 import {
   decodeNumber,
@@ -172,6 +172,7 @@ export async function buildHost(
         trace,
         applySystemEntry: (partition, entry, type) =>
           applySystemEntry(control, partition, entry, type),
+        onTurn: () => sendAllGathered(services),
         onTermBegun: (partition) => proposeGenesis(control, partition),
         onSystemLagging: () => followMap(control),
         onUnwatched: (partition) => noteUnwatched(services, partition),

@@ -15,7 +15,7 @@ import {
   isApplierBusy,
   until,
 } from './replica/index.ts';
-import { leaveProviders } from './services/index.ts';
+import { leaveProviders, sendAllGathered } from './services/index.ts';
 import { enterState } from './shared/index.ts';
 
 /** The time limit of each step: accepted writes, state machines, the disk, closing the store. */
@@ -30,6 +30,7 @@ export function closeHost(host: Host): Promise<void> {
 async function close(host: Host): Promise<void> {
   // Splits may add partitions while the node closes.
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
+  sendAllGathered(host.services);
   if (host.node.state !== 'failed') {
     enterState(host.node, 'closing');
     // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would

@@ -68,6 +68,7 @@ import {
   routeAt,
   routeOf,
   serviceHandle,
+  sendGathered,
   ticketMethods,
   upgradeStatus,
   verify,
@@ -131,7 +132,8 @@ export function nodeOf(host: Host): KommanderNode {
         write.trace?.routed(partitionId);
         const partition = namedPartition(host, partitionId, write.key);
         checkRoom(host.replicas, partition, write);
-        if (write.once === undefined)
+        if (write.once === undefined) {
+          sendGathered(host.services, partitionId);
           return writeHere(
             host.replicas,
             partition,
@@ -139,6 +141,7 @@ export function nodeOf(host: Host): KommanderNode {
             routedVersion(host.replicas, partitionId),
             probe,
           );
+        }
         const hash = write.key === undefined ? undefined : hashBeside(host, partitionId, write.key);
         return writeOnce(host.services, write, { partitionId, hash }, probe);
       } catch (error) {
@@ -149,6 +152,7 @@ export function nodeOf(host: Host): KommanderNode {
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, checked) => {
         warnOfCheckpointOptions(host, checked);
+        sendGathered(host.services, partitionId);
         submitProposal(host.replicas, partition, checkpointProposal(wait, checked.forward ?? true));
       }),
     entries: (partitionId, options) => feedOf(host.services, partitionId, options),

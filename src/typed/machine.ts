@@ -62,19 +62,35 @@ export function defineMachine(definition: object): object {
   const { commands, queries, events } = definition;
   const versions = versionsOf(definition);
   const create = (): StateMachine => stateMachineOf(machine, versions);
+  const encodeShared = (command: unknown): ProposalInput => {
+    try {
+      return entryOf(versions, command);
+    } catch (cause) {
+      throw refusedArgument('command', cause);
+    }
+  };
   const machine = Object.assign(create, {
     definition,
     ...(commands && { commands, queries, events }),
+    [encodeSharedKey]: encodeShared,
     encode(command: unknown): ProposalInput {
-      try {
-        return entryOf(versions, command);
-      } catch (cause) {
-        throw refusedArgument('command', cause);
-      }
+      const { type, data } = encodeShared(command);
+      return { type, data: data.byteLength < data.buffer.byteLength ? data.slice() : data };
     },
     decode: (entry: ProposalInput) => commandOf(versions, entry),
   });
   return machine;
+}
+
+const encodeSharedKey = Symbol.for('kommander.encodeShared');
+
+/** As `machine.encode`, for an entry that is written at once: its bytes may share their buffer. */
+export function sharedEntryOf<Command>(
+  machine: { encode(command: Command): ProposalInput },
+  command: Command,
+): ProposalInput {
+  const own = (machine as { [encodeSharedKey]?: typeof machine.encode })[encodeSharedKey];
+  return own === undefined ? machine.encode(command) : own(command);
 }
 
 /** The typed side of a state machine, if it has one. */

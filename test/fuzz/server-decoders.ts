@@ -8,9 +8,11 @@ import { parsePreconditions } from '../../src/net/http/preconditions.ts';
 import { parseInteger, parseQuery, parseTarget } from '../../src/net/http/request-target.ts';
 import { readDemoOptions } from '../../src/server/demo/options.ts';
 import {
+  commandOf,
+  isGroup,
   parseBatch,
+  parseGroup,
   parseOperation,
-  parseValue,
 } from '../../src/server/http/keys/batch-operations.ts';
 import { parseIdempotency } from '../../src/server/http/keys/idempotency.ts';
 import {
@@ -154,17 +156,20 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-batch',
-    covers: ['parseBatch', 'parseOperation', 'parseValue'].map(
+    covers: ['parseBatch', 'parseOperation', 'parseGroup'].map(
       (name) => `server/http/keys/batch-operations.ts#${name}`,
     ),
     form: 'text',
     samples: [
       '[{"op":"put","key":"k","value":"v","ifIndex":3,"idempotencyKey":"i","sequence":1,"ageMs":0}]',
+      '[{"op":"group","rangeVersion":2,"idempotencyKey":"i","writes":[{"op":"delete","key":"k"}]}]',
       '[{"op":"get","key":"k","consistency":"lease"},{"op":"put","key":"ö","valueBase64":"AP8="}]',
     ].map(textSample),
     decode(bytes) {
-      for (const operation of parseBatch(bytes).map(parseOperation))
-        if (operation.op === 'put') parseValue(operation);
+      const operations = parseBatch(bytes).flatMap((each) =>
+        isGroup(each) ? parseGroup(each).writes : parseOperation(each),
+      );
+      for (const operation of operations) if (operation.op === 'put') commandOf(operation);
     },
     throws: ['INVALID_ARGUMENT', 'BODY_TOO_LARGE'],
     bytesPerByte: 200,

@@ -309,6 +309,9 @@ test('options that contradict each other or are out of range are refused', async
     ['idempotencyKey', { idempotencyKey: '\ud800' }],
     ['sequence', { sequence: 1 }],
     ['sequence', { ...keyed, sequence: -1 }],
+    ['ifRangeVersion', { ...retry, ifRangeVersion: 0 }],
+    ['ifRangeVersion', { ...keyed, ifRangeVersion: 0 }],
+    ['ifRangeVersion', { ...keyed, key: 'k', ifRangeVersion: 0, autoCommit: false }],
     ['ticketMs', { ticketMs: 5 }],
     ['ticketMs', { autoCommit: false, ticketMs: 604_800_001 }],
   ];

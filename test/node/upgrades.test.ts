@@ -84,6 +84,7 @@ test('the status names the generation of each node, and who holds each feature b
       'loans bcde',
       'fingerprints bcde',
       'gaps bcde',
+      'groups bcde',
       'services bcde',
     ],
   );

@@ -114,6 +114,30 @@ export const modelBugs: readonly SeededBug[] = [
     seed: 14,
     places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
+  {
+    id: 'group-follows-first-key',
+    says: 'After a split, all writes of a group go to the owner of its first key.',
+    profile: 'ranges',
+    model: 'sessions',
+    seed: 1,
+    places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
+  },
+  {
+    id: 'uncertain-group-dissolved',
+    says: 'After a split, the writes of a group go on alone although it may have taken effect.',
+    profile: 'ranges',
+    model: 'sessions',
+    seed: 1,
+    places: [{ function: 'mayHaveReceipt', change: { returns: 'false' } }],
+  },
+  {
+    id: 'leaver-stays-in-group',
+    says: 'A write stays in its queued group although its caller was told that it has no effect.',
+    profile: 'quick',
+    model: 'sessions',
+    seed: 1,
+    places: [{ function: 'amendQueued', change: { returns: 'undefined' } }],
+  },
   // Tickets
   {
     id: 'ticket-not-claimed',
@@ -418,12 +442,11 @@ export const modelBugs: readonly SeededBug[] = [
     seed: 3,
     places: [
       {
-        function: 'replicate',
+        function: 'writePlain',
         beside: 'readWith',
         change: {
           property: 'partitionId',
-          is: '(checkRoom(host, partition, write), partition.id)',
-          at: 2,
+          is: '(checkRoom(replicas, partition, write), partition.id)',
         },
       },
     ],

@@ -27,10 +27,26 @@ export interface Operation extends ValueFields, Pick<GetOptions, 'consistency' |
   readonly ageMs?: number | undefined;
 }
 
+/** Writes to keys of one range, with one idempotency key. */
+export interface Group extends Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'> {
+  readonly op: 'group';
+  readonly rangeVersion: number;
+  /** Puts and deletes without idempotency keys; at most `operationsMax`. */
+  readonly writes: readonly Operation[];
+}
+
+/** `timestamp` is that of the last write, and each write before it has one less. */
+export interface GroupOutcome extends Omit<Written, 'index'> {
+  /** For each write its index, or why the state machine has refused it. */
+  readonly results: readonly (number | HttpErrorBody)[];
+}
+
 /** `at` is the position of the operation in the request. */
 export type Outcome = { readonly at: number } & (
   | Written
   | (Version & ValueFields)
+  | GroupOutcome
+  | { readonly moved: true }
   | { readonly tooLarge: true }
   | { readonly error: HttpErrorBody }
 );
@@ -39,6 +55,8 @@ export type Outcome = { readonly at: number } & (
 export interface LeaderHint {
   readonly leader: string;
   readonly range: string;
+  /** Only in the answer to a batch, and only from a release that takes groups. */
+  readonly rangeVersion?: number | undefined;
 }
 
 /** One line of an answer. */

@@ -79,6 +79,8 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
         genesis.gaps !== undefined || releases.clusterLevel >= levelOf(6),
     },
   },
+  // An earlier release would lose all results of a group with one that it cannot keep or send.
+  groups: { generation: 6, title: 'retried writes that share a session' },
   services: {
     generation: 6,
     title: 'typed services',

@@ -3,7 +3,7 @@
 
 export { awaitSwitch, type EarlyCall } from './agenda/awaiting.ts';
 export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
-export { askHere, askThere } from './calls/ledger-calls.ts';
+export { askHere, askThere, resultsThere } from './calls/ledger-calls.ts';
 export {
   type Addressed,
   addressed,
@@ -55,7 +55,13 @@ export { callLeader, expectLeader, ledPartition, searchLeader } from './leadersh
 export { submitLeaderWait, submitTransfer } from './leadership/leadership.ts';
 export { graceMs, tickLedgers } from './ledger/expiry.ts';
 export { fingerprintOf, hasFingerprint } from './ledger/fingerprint.ts';
-export { keyReused, sessionExpired, ticketDecided, unknownTicket } from './ledger/ledger-errors.ts';
+export {
+  keyReused,
+  rangeOutlived,
+  sessionExpired,
+  ticketDecided,
+  unknownTicket,
+} from './ledger/ledger-errors.ts';
 export { tableSizeMax } from './ledger/ledger-format.ts';
 export type { Attempt } from './ledger/submitting.ts';
 export { homeOfTicket } from './ledger/ticket-names.ts';
@@ -86,9 +92,9 @@ export { checkCopyFits } from './memory/fitting.ts';
 export { measureMemory, tickMemory } from './memory/measuring.ts';
 export { stateBytesOf, stateSizes } from './memory/state-sizes.ts';
 export { addPause, cancelPause } from './pauses.ts';
-export { dropped, partitionMoved, unledWrite } from './proposals/errors.ts';
+export { dropped, neverTaken, partitionMoved, timedOut, unledWrite } from './proposals/errors.ts';
 export { failUnsent } from './proposals/forwarded.ts';
-export { sendProposal, submitProposal } from './proposals/proposals.ts';
+export { amendQueued, isQueued, sendProposal, submitProposal } from './proposals/proposals.ts';
 export type { Write } from './proposals/write.ts';
 export { addPartition, nobody } from './ranges/adding.ts';
 export {
@@ -116,7 +122,14 @@ export { baseDescriptor, endSnapshotHold, openStored } from './snapshots/stored.
 export { isApplierBusy, isRestoring } from './state/apply.ts';
 export { type CoreTrace, newReplicas, type Replicas } from './state/context.ts';
 export { isLagging } from './state/lag.ts';
-export { deliveredIndex, isInUse, keyPrefix, type Outcome, type Receipt } from './state/ledger.ts';
+export {
+  deliveredIndex,
+  type EntryPlace,
+  isInUse,
+  keyPrefix,
+  type Outcome,
+  type Receipt,
+} from './state/ledger.ts';
 export type { MissedRemoval } from './state/membership.ts';
 export {
   hasReplica,

@@ -107,7 +107,7 @@ function checkProposals({ turns }: Replicas, partition: Partition): void {
   const all: Proposal[] = [...queue, ...pending];
   for (const { proposals } of forwarded.values()) all.push(...proposals);
   const isCounted =
-    entries === all.reduce((sum, each) => sum + each.entryCount, 0) &&
+    entries === all.reduce((sum, each) => sum + each.weight, 0) &&
     bytes === all.reduce((sum, each) => sum + each.bytes, 0);
   assert(isCounted, 'Invariant: a partition counts its proposals');
   assert(turns.watched.has(partition), 'Invariant: the timer watches the deadlines of proposals');

@@ -3,7 +3,7 @@
 import type { Topic } from '../peers/index.ts';
 import { versionsTopic } from './agenda/survey.ts';
 import { trialTopic } from './agenda/trials.ts';
-import { ledgerTopic } from './calls/ledger-calls.ts';
+import { ledgerTopic, resultsTopic } from './calls/ledger-calls.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';
 import { sampleTopic } from './comparison/sampling.ts';
@@ -21,6 +21,7 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   queryTopic,
   transferTopic,
   ledgerTopic,
+  resultsTopic,
   timedQueryTopic,
   snapshotTopic,
   pageTopic,

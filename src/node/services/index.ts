@@ -16,7 +16,7 @@ export { queryReplica } from './routing/replica-query.ts';
 export { query, routeAt, routeOf } from './routing/route.ts';
 export { serviceHandle } from './routing/service-handles.ts';
 export type { Owner } from './routing/typed-handles.ts';
-export { writeOnce } from './sessions/sessions.ts';
+export { expireGrouped, sendAllGathered, sendGathered, writeOnce } from './sessions/gathering.ts';
 export { ticketMethods } from './sessions/tickets.ts';
 export { newServices, type Services } from './state/context.ts';
 export { serviceTopics } from './topics.ts';

@@ -150,14 +150,17 @@ export {
   decodeLedgerRequest,
   type Expiry,
   effectsOf,
+  isGroup,
   type LedgerEntry,
   type LedgerRequest,
   ledgerEntryIn,
   ledgerPayload,
   noCommands,
+  placeholderPayload,
   type TicketTerms,
   ticketMsMax,
   type WriteId,
+  type WriteRequest,
   writeIdCodec,
 } from './formats/ledger-entries.ts';
 export {
@@ -182,6 +185,7 @@ export {
 } from './formats/payload.ts';
 export {
   jsonOf,
+  lostResult,
   type PackedResult,
   packedResult,
   packResult,

@@ -18,6 +18,7 @@ const writeOptions: Readonly<Record<keyof WriteOptions, true>> = {
   retry: true,
   idempotencyKey: true,
   fingerprint: true,
+  ifRangeVersion: true,
   sequence: true,
   autoCommit: true,
   ticketMs: true,

@@ -7,6 +7,7 @@ import { Items, ObjectTable } from './long-lists.ts';
 import { defineProperty, protectors, setLength } from './objects.ts';
 import {
   checkPrimitive,
+  flatRowOf,
   type KeyLists,
   nextBatch,
   protectionOf,
@@ -33,6 +34,8 @@ export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) 
     checkPrimitive(value);
     return value;
   }
+  const flat = flatRowOf(value);
+  if (flat !== undefined) return shallowCopy(value, flat) as Value;
   const keyLists: KeyLists = new Map();
   const copies = new ObjectTable<object>('atOnce');
   const waiting = new Items<readonly [original: object, row: Row, copy: object]>();

@@ -12,15 +12,37 @@ export const jsonCodec: Codec<unknown> = {
   encode(value) {
     const flaw = flawIn(value, 0);
     if (flaw !== undefined) throw new TypeError(`JSON cannot keep ${flaw.what} at $${flaw.path}`);
-    return utf8Bytes(JSON.stringify(value));
+    return jsonBytes(value);
   },
   decode(bytes) {
     const value = jsonIn(bytes);
-    const flaw = flawIn(value, 0);
+    const flaw = isSoundParsed(value, 0) ? undefined : flawIn(value, 0);
     if (flaw !== undefined) throw new MalformedBytesError(`the JSON has ${flaw.what}`);
     return value;
   },
 };
+
+const encoder = new TextEncoder();
+const slabBytes = 8_192;
+let slab = new ArrayBuffer(0);
+let slabUsed = 0;
+
+/**
+ * The JSON of a value that it keeps. Short results share their buffer with others, because a buffer
+ * of their own would cost more than the encoding.
+ */
+export function jsonBytes(value: unknown): Uint8Array {
+  const text = JSON.stringify(value);
+  if (text.length > slabBytes / 8) return utf8Bytes(text);
+  if (slabUsed + text.length > slab.byteLength) {
+    slab = new ArrayBuffer(slabBytes);
+    slabUsed = 0;
+  }
+  const bytes = new Uint8Array(slab, slabUsed, text.length);
+  if (encoder.encodeInto(text, bytes).read < text.length) return utf8Bytes(text);
+  slabUsed += text.length;
+  return bytes;
+}
 
 /** Whether JSON keeps the value. */
 export function isJson(value: unknown): boolean {
@@ -69,6 +91,17 @@ function flawIn(value: unknown, depth: number): Flaw | undefined {
       return { ...flaw, path: `${isArray ? `[${key}]` : `.${key}`}${flaw.path}` };
   }
   return undefined;
+}
+
+/** A quicker `flawIn` for the result of `JSON.parse`, which can be too deep or have too large numbers. */
+function isSoundParsed(value: unknown, depth: number): boolean {
+  if (typeof value !== 'object' || value === null)
+    return typeof value !== 'number' || Number.isFinite(value);
+  if (depth === depthMax) return false;
+  if (Array.isArray(value)) return value.every((item) => isSoundParsed(item, depth + 1));
+  for (const key in value)
+    if (!isSoundParsed((value as Record<string, unknown>)[key], depth + 1)) return false;
+  return true;
 }
 
 function isPlain(value: object): boolean {

@@ -94,6 +94,30 @@ export function rowAtOnce(object: object, keyLists: KeyLists): Row | undefined {
   return propertiesRow('Derived', object, keyLists, [prototype]);
 }
 
+/** Whether the value is data, and no object. */
+export function isPrimitive(value: unknown): boolean {
+  const type = typeof value;
+  return value === null || (type !== 'object' && type !== 'function' && type !== 'symbol');
+}
+
+/**
+ * The row of a plain object or array that has one batch of primitives and is not locked; undefined
+ * for any other object, whether it is data or not.
+ */
+export function flatRowOf(object: object): Row | undefined {
+  const prototype: unknown = Object.getPrototypeOf(object);
+  const isPlain = prototype === Object.prototype || prototype === Array.prototype;
+  if (!isPlain || !Object.isExtensible(object)) return undefined;
+  try {
+    const row = rowAtOnce(object, new Map());
+    if (row === undefined || row.rest !== undefined || row.kind === 'Sparse') return undefined;
+    return row.cells.every(isPrimitive) ? row : undefined;
+  } catch (error) {
+    if (error instanceof NotDataError) return undefined;
+    throw error;
+  }
+}
+
 /** The next batch of a long row; undefined at its end. */
 export function nextBatch(row: Row): readonly unknown[] | undefined {
   return row.rest?.next().value;

@@ -3,7 +3,7 @@
 // and otherwise a table.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
-import { isJson, jsonIn } from '../data/json-codec.ts';
+import { isJson, jsonBytes, jsonIn } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 
 /** The entry of a command by name. */
@@ -28,16 +28,16 @@ export function encodeCall({ name, key, firstVersion, lastVersion, inputs }: Cal
   // JSON has no `undefined`, and a call without input is common.
   const given = inputs.length === 1 && inputs[0] === undefined ? [] : inputs;
   const fields = [name, key, firstVersion, lastVersion, ...given];
-  return isJson(fields) ? utf8Bytes(JSON.stringify(fields)) : dataCodec.encode(fields);
+  return given.every(isJson) ? jsonBytes(fields) : dataCodec.encode(fields);
 }
 
 /** @throws MalformedBytesError */
 export function decodeCall(bytes: Uint8Array): Call {
   // A table begins with `[1`, and the JSON of a call with `["`.
   const fields = bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
-  const [name, key, firstVersion, lastVersion, ...inputs]: unknown[] = Array.isArray(fields)
-    ? fields
-    : [];
+  const list: readonly unknown[] = Array.isArray(fields) ? fields : [];
+  const [name, key, firstVersion, lastVersion] = list;
+  const inputs = list.slice(4);
   if (
     typeof name === 'string' &&
     isKey(key) &&

@@ -10,6 +10,7 @@ import { copyOf } from '../data/copy.ts';
 import { jsonCodec } from '../data/json-codec.ts';
 import { NotDataError } from '../data/rows.ts';
 import { dataCodec } from './data-codec.ts';
+import { flatTableOf, tableOf } from './writer.ts';
 
 const around = <Value>(value: Value) => dataCodec.decode(dataCodec.encode(value)) as Value;
 class Account {}
@@ -44,6 +45,25 @@ test('outcomes have their golden bytes', () => {
     assert.equal(utf8Text(codec.encode(outcome)), golden);
     assert.deepEqual(codec.decode(utf8Bytes(golden)), outcome);
   }
+});
+
+test('a flat value has the same bytes by the short way', () => {
+  const cell = fc.oneof(
+    fc.anything({ withBigInt: true, maxDepth: 0 }),
+    fc.string({ unit: 'binary' }),
+  );
+  const flat = fc.oneof(
+    cell,
+    fc.array(cell),
+    fc.dictionary(fc.string(), cell, { noNullPrototype: true }),
+  );
+  fc.assert(
+    fc.property(flat, (value) => {
+      assert.deepEqual(flatTableOf(value), new Uint8Array(Buffer.concat([...tableOf(value)])));
+    }),
+  );
+  for (const other of [[[]], Object.freeze({}), new Array(1), { a: () => 1 }, 'x'.repeat(65)])
+    assert.equal(flatTableOf(other), undefined);
 });
 
 test('any data comes back equal, and gives the same bytes again', () => {

@@ -22,6 +22,14 @@ export class TableText {
     return piece;
   }
 
+  /** As `take`, for a few bytes, which a loop copies faster than a native call. */
+  takeShort(): Uint8Array {
+    const piece = new Uint8Array(this.length);
+    for (let at = 0; at < piece.length; at++) piece[at] = this.#bytes[at] as number;
+    this.length = 0;
+    return piece;
+  }
+
   /** Writes a few ASCII characters without escaping them. */
   signs(text: string): void {
     const bytes = this.#room(text.length);

@@ -8,6 +8,8 @@ import { Hash, sliceLength, tags } from '../data/hash.ts';
 import { pathAlong } from '../data/paths.ts';
 import {
   checkPrimitive,
+  flatRowOf,
+  isPrimitive,
   type KeyLists,
   type Kind,
   kinds,
@@ -90,6 +92,29 @@ export function* tableOf(root: unknown): Steps<WrittenTable> {
   yield text.take();
   const { rememberedCount } = numbers;
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
+}
+
+/** The most cells, and characters of a text, that `flatTableOf` takes. */
+const flatLengthMax = 64;
+const flatText = new TableText();
+
+/**
+ * The same table as that of `tableOf` for a small value that refers to no object, as most results
+ * are. It takes a tenth of the time, because it needs no graph. Undefined for any other value.
+ */
+export function flatTableOf(root: unknown): Uint8Array | undefined {
+  const row = isObject(root) ? flatRowOf(root) : undefined;
+  const cells = row?.cells ?? [root];
+  if (cells.length > flatLengthMax || !cells.every(isShortPrimitive)) return undefined;
+  flatText.signs('[1');
+  if (row !== undefined) flatText.signs(row.kind === 'Array' ? ',[0],["Array"' : ',[0],["Object"');
+  for (const cell of cells) flatText.primitive(cell);
+  flatText.signs(row === undefined ? ']' : ']]');
+  return flatText.takeShort();
+}
+
+function isShortPrimitive(value: unknown): boolean {
+  return typeof value === 'string' ? value.length <= flatLengthMax : isPrimitive(value);
 }
 
 /** Writes all rows: a generator per row would double the time. @returns the largest collection */

@@ -21,6 +21,7 @@ async function outcomesOf(url: string, operations: readonly unknown[]): Promise<
     .map((outcome) => {
       if ('error' in outcome) return outcome.error.details.argument ?? outcome.error.code;
       if ('repeated' in outcome) return outcome.repeated ? 'repeated' : 'written';
+      if ('moved' in outcome) return 'moved';
       return 'tooLarge' in outcome ? 'tooLarge' : outcome.value;
     });
 }
@@ -38,6 +39,32 @@ async function fakeServer(
 
 test('batches on a real node', async (t) => {
   const url = await singleServer(t);
+
+  await t.test('a group is checked as a whole', async () => {
+    const put = { op: 'put', key: 'g', value: 'v' };
+    const group = { op: 'group', rangeVersion: 0, idempotencyKey: 'group', writes: [put, put] };
+    const spread = Array.from({ length: 32 }, (_, at) => ({ ...put, key: `g${at}` }));
+    const cases = [
+      [group, 'written'],
+      [{ ...group, rangeVersion: 9 }, 'PARTITION_MOVED'],
+      [{ ...group, writes: spread }, 'PARTITION_MOVED'],
+      [{ ...group, rangeVersion: undefined }, 'rangeVersion'],
+      [{ ...group, idempotencyKey: undefined }, 'idempotencyKey'],
+      [{ ...group, key: 'g' }, 'key'],
+      [{ ...group, writes: [] }, 'writes'],
+      [{ ...group, writes: Array(batchLimits.operationsMax + 1).fill(put) }, 'writes'],
+      [{ ...group, writes: [{ op: 'get', key: 'g' }] }, 'writes'],
+      [{ ...group, writes: [{ ...put, idempotencyKey: 'own' }] }, 'writes'],
+      [{ ...group, writes: [group] }, 'op'],
+    ];
+    assert.deepEqual(
+      await outcomesOf(
+        url,
+        cases.map(([operation]) => operation),
+      ),
+      cases.map(([, outcome]) => outcome),
+    );
+  });
 
   await t.test('each operation is checked, and succeeds or fails, by itself', async () => {
     const put = { op: 'put', key: 'k', value: 'v' };

@@ -2,10 +2,13 @@
 // other nodes: at once, much later, after their successors, and with other data. Sessions are so
 // few and short that they run out and expire.
 
-import type { ErrorCode } from '../../../src/base/errors.ts';
+import type { KommanderError } from '../../../src/base/errors.ts';
+import type { WriteOptions } from '../../../src/node/shared/api/calls.ts';
+import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelRun } from './support/model.ts';
+import { answerOf } from './support/play.ts';
 import {
   callFor,
   checkWhole,
@@ -15,6 +18,7 @@ import {
   recording,
   send,
   textOf,
+  type Way,
   type Write,
   ways,
 } from './support/writes.ts';
@@ -29,8 +33,10 @@ const counters = {
   superseded: 'a write was refused because its key had a higher sequence',
   expired: 'a write was not repeated because it may have been forgotten',
   reused: 'a key was refused for other data',
+  outlived: 'a write was refused because the version of its range had ended',
   full: 'a partition had no room for another session',
 } as const;
+const outlivedRule = 'A write that is refused because its range version has ended has no effect';
 type Counter = keyof typeof counters;
 
 /** The use of an idempotency key for one write. */
@@ -40,6 +46,11 @@ interface Use {
   readonly write: Write;
   /** When the latest call for this write began. */
   calledMs: number;
+  /** Whether its calls have `ifRangeVersion`, and the version that the first one has found. */
+  readonly isPinned: boolean;
+  rangeVersion?: number;
+  /** A call was told that the write never takes effect. */
+  isOutlived?: true;
 }
 
 interface Session {
@@ -84,7 +95,7 @@ export const model: Model<StateMachine, Counter> = {
   },
 };
 
-const operations = [writePlain, writeRetried, writeRetried, writeKeyed, writeKeyed, repeatEarlier];
+const operations = [writePlain, writeRetried, writeGrouped, writeKeyed, writeKeyed, repeatEarlier];
 
 async function writePlain(book: Book, client: ModelClient): Promise<void> {
   const write = newWrite(book, client.random, { commandCount: 1 });
@@ -97,6 +108,18 @@ function writeRetried(book: Book, client: ModelClient): Promise<void> {
   return attempt(book, client, newWrite(book, client.random));
 }
 
+/** Makes several calls in one turn of one node, each with its own key, time limit and signal. */
+async function writeGrouped(book: Book, client: ModelClient): Promise<void> {
+  const way = oneOf(client.random, ways);
+  const writes = Array.from({ length: 2 + client.random.below(5) }, () =>
+    newWrite(book, client.random),
+  );
+  await client.call(async (process) => {
+    const same: ModelClient = { ...client, call: (work) => answerOf(() => work(process)) };
+    await Promise.all(writes.map((write) => attempt(book, same, write, way)));
+  });
+}
+
 /** Makes up to three calls, which may overlap, for one write. */
 async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
   const { random } = client;
@@ -106,7 +129,7 @@ async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
   const session = kept ?? { idempotencyKey: `from ${write.id}`, uses: [] };
   book.sessions.set(client.id, session);
   const sequence = (session.uses.at(-1)?.sequence ?? 0) + random.below(8);
-  const use = { session, sequence, write, calledMs: 0 };
+  const use = { session, sequence, write, calledMs: 0, isPinned: random.below(3) === 0 };
   session.uses.push(use);
   book.uses.set(write, use);
   const calls = Array.from({ length: 1 + random.below(3) }, async () => {
@@ -121,24 +144,29 @@ async function repeatEarlier(book: Book, client: ModelClient): Promise<void> {
   if (recent.length > 0) await attempt(book, client, oneOf(client.random, recent));
 }
 
-async function attempt(book: Book, client: ModelClient, write: Write): Promise<void> {
+async function attempt(
+  book: Book,
+  client: ModelClient,
+  write: Write,
+  way = oneOf(client.random, ways),
+): Promise<void> {
   const { run } = book;
   const use = book.uses.get(write);
   const once = use
     ? { idempotencyKey: use.session.idempotencyKey, sequence: use.sequence }
     : { retry: true };
-  const way = oneOf(client.random, ways);
   const effectCount = write.effects.length;
   const answer = await callFor(run, { client, write }, async (process) => {
     if (use) use.calledMs = run.nowMs();
     const ownerId = process.node.partitionOf(write.key);
-    const commit = await send(process.node, write, { way, ...once, ...drawWait(process) });
+    const pin = use?.isPinned ? pinOf(use, process.node, way) : {};
+    const commit = await send(process.node, write, { way, ...once, ...pin, ...drawWait(process) });
     if (commit.repeated && commit.partitionId !== ownerId) run.count('repeatedAfterMove');
     const [owner] = process.node.status({ fromPartition: ownerId, limit: 1 }).partitions;
     if (owner?.hasReplica === false) run.count('withoutReplica');
     return commit;
   });
-  if (answer.kind === 'failed') checkRefusal(book, write, answer.error.code);
+  if (answer.kind === 'failed') checkRefusal(book, write, answer.error);
   if (answer.kind !== 'done') return;
   run.count('acknowledged');
   if (answer.value.repeated) run.count(use ? 'repeated' : 'retried');
@@ -150,8 +178,22 @@ async function attempt(book: Book, client: ModelClient, write: Write): Promise<v
     );
 }
 
-function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void {
-  const { session, sequence = 0 } = uses.get(write) ?? {};
+function pinOf(use: Use, node: KommanderNode, way: Way): WriteOptions & { readonly way: Way } {
+  const ownerId = node.partitionOf(use.write.key);
+  const owner = node.partitionMap().partitions.find(({ partitionId }) => partitionId === ownerId);
+  use.rangeVersion ??= owner?.rangeVersion ?? 0;
+  return { ifRangeVersion: use.rangeVersion, way: way === 'id' ? 'key' : way };
+}
+
+function checkRefusal({ run, uses }: Book, write: Write, { code, details }: KommanderError): void {
+  const own = uses.get(write);
+  const { session, sequence = 0 } = own ?? {};
+  if (own !== undefined && code === 'PARTITION_MOVED' && 'rangeVersion' in details) {
+    run.count('outlived');
+    own.isOutlived = true;
+    const isUnwritten = write.effects.every(({ atMs }) => mayBeForgotten(run, atMs));
+    run.check(isUnwritten, outlivedRule, () => textOf(write));
+  }
   const others =
     session?.uses.filter((use) => use.write !== write && use.write.effects.length > 0) ?? [];
   if (code === 'TOO_MANY_SESSIONS') run.count('full');
@@ -179,6 +221,7 @@ function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void 
 function checkEffect({ run, uses, startCount }: Book, write: Write, partitionId: number): void {
   const use = uses.get(write);
   if (use === undefined) return;
+  run.check(use.isOutlived !== true, outlivedRule, () => textOf(write), partitionId);
   const { hasClockFaults, profile, nodeIds, isFleet } = run.settings;
   // While the hybrid clocks agree, the start of a call decides. A restart moves a node's hybrid
   // clock ahead.

@@ -15,6 +15,7 @@ import {
   ledgerPayload,
   mayStamp,
   OutgoingPayload,
+  placeholderPayload,
   systemTypes,
 } from '../../shared/index.ts';
 import { awaitsVersion } from '../agenda/own-version.ts';
@@ -118,8 +119,6 @@ function tryAdd(
   return true;
 }
 
-const placeholder = ledgerPayload({ kind: 'placeholder' });
-
 /** The entries of a proposal, with what only the leader knows. */
 function payloadsOf(
   partition: Partition,
@@ -132,10 +131,10 @@ function payloadsOf(
   const own = judged === request ? payloads : [ledgerPayload(judged)];
   const length = effectsOf(judged).length - 1;
   if (length <= 0) return own;
-  return [
-    ...Array.from({ length }, () => new OutgoingPayload(placeholder.type, placeholder.source)),
-    ...own,
-  ];
+  const all: OutgoingPayload[] = [];
+  while (all.length < length) all.push(placeholderPayload());
+  all.push(...own);
+  return all;
 }
 
 function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates }: Batch): void {

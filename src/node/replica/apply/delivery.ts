@@ -16,7 +16,7 @@ import {
   payloadType,
   systemTypes,
 } from '../../shared/index.ts';
-import { applyToLedger } from '../ledger/replica.ts';
+import { applyPlaceholder, applyToLedger } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { machineFailed } from './machine-failed.ts';
@@ -57,6 +57,7 @@ export function deliverWithLedger(
   const committed: CommittedEntry[] = [];
   const opened = entries.map((entry) => {
     const content = ledgerEntryIn(entry);
+    if (content?.kind === 'placeholder') return undefined;
     const commands = applicationEntries(entry, content);
     const start = committed.length;
     const restored = entry.index <= restoreThroughIndex;
@@ -75,7 +76,10 @@ export function deliverWithLedger(
   });
   return deliver(replicas, partition, committed, (results) =>
     done(
-      opened.map(({ entry, content, commands, start, isWhole }) => {
+      opened.map((each, position) => {
+        if (each === undefined)
+          return applyPlaceholder(replicas, partition, entries[position] as Entry);
+        const { entry, content, commands, start, isWhole } = each;
         const ownResults = isWhole ? commands.map((_, at) => results?.[start + at]) : undefined;
         return content === undefined
           ? ownResults?.[0]

@@ -2,7 +2,7 @@
 // are checked too.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { listOf } from '../../../base/plain-object.ts';
+import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { OutgoingPayload, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
 import {
@@ -46,25 +46,34 @@ export function checkedWrite(
   const { frees: isFreeing = false } = options;
   if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
   const once = options === noOptions ? undefined : checkedOnce(options);
-  const { deadlineMs, signal } = limitsOf(replicas, options, once && retryingMs(replicas));
+  const limits = limitsOf(replicas, options, once && retryingMs(replicas));
   const payloads = isBatch
     ? checkedBatch(replicas, first)
     : listOf(checkedPayload(replicas, first, second as Uint8Array));
   if (payloads.length > 1) checkBatchBytes(replicas, payloads);
   if (once !== undefined && payloads.length > commandsMax)
     throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
-  return {
-    payloads,
-    isBatch,
-    mayForward: options.forward ?? true,
-    key: options.key,
-    once,
-    isFreeing,
-    trace: undefined,
-    deadlineMs,
-    signal,
-  };
+  return new CheckedWrite(payloads, isBatch, options, once, limits);
 }
+
+const CheckedWrite = plainConstructor(function (
+  this: Unfinished<Write>,
+  payloads: Write['payloads'],
+  isBatch: boolean,
+  options: WriteOptions,
+  once: Write['once'],
+  { deadlineMs, signal }: WaitLimits,
+) {
+  this.payloads = payloads;
+  this.isBatch = isBatch;
+  this.mayForward = options.forward ?? true;
+  this.key = options.key;
+  this.once = once;
+  this.isFreeing = options.frees ?? false;
+  this.trace = undefined;
+  this.deadlineMs = deadlineMs;
+  this.signal = signal;
+});
 
 function checkBatchBytes(replicas: Replicas, payloads: readonly OutgoingPayload[]): void {
   const { entryBytesMax, appendBytesMax } = replicas.settings;

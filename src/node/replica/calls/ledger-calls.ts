@@ -1,9 +1,22 @@
 // Makes one attempt of a request to the ledger: through this node's replica or, if the replica is
 // missing or lags, by a call to the leader.
 
-import { block, flag, optional, record, whole } from '../../../base/codec.ts';
+import { block, flag, list, optional, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { checkOpen, decodeLedgerRequest, ledgerPayload, limitsOf } from '../../shared/index.ts';
+import type { PackedResult, WaitLimits, WriteId } from '../../shared/index.ts';
+import {
+  checkOpen,
+  commandsMax,
+  decodeLedgerRequest,
+  isGroup,
+  ledgerPayload,
+  limitsOf,
+  lostResult,
+  packedResult,
+  writeIdCodec,
+} from '../../shared/index.ts';
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { receiptCodec } from '../ledger/ledger-format.ts';
@@ -48,17 +61,78 @@ export const ledgerTopic: Topic<RemoteRequest, Outcome, Replicas> = {
     isRecalled: flag,
     forgottenStamp: whole,
   }),
-  answer(replicas, { partitionId, rangeVersion, timeoutMs, bytes }) {
+  async answer(replicas, { partitionId, rangeVersion, timeoutMs, bytes }) {
     const partition = ledPartition(replicas, partitionId);
     const request = decodeLedgerRequest(bytes);
     checkForwardedSizes(replicas, request.commands);
     const limits = { ...limitsOf(replicas, { timeoutMs }), mayMove: true };
-    return askHere(replicas, partition, {
+    const outcome = await askHere(replicas, partition, {
       request,
       payload: ledgerPayload(request),
       rangeVersion,
       mayForward: false,
       limits,
     });
+    const { receipt } = outcome;
+    if (!isGroup(request) || receipt?.results === undefined) return outcome;
+    // The sender of a group asks for results that do not fit into the response.
+    const isWhole = fitting(replicas, receipt.results).length === receipt.results.length;
+    return isWhole ? outcome : { ...outcome, receipt: { ...receipt, results: undefined } };
   },
 };
+
+/**
+ * Gets the results of a group from the leader, in as many calls as they need frames. Never rejects:
+ * a result that could not be had is `lostResult`.
+ *
+ * @param wanted `count` is that of the group's commands
+ */
+export async function resultsThere(
+  replicas: Replicas,
+  partition: Partition,
+  wanted: { readonly id: WriteId; readonly count: number; readonly limits: WaitLimits },
+): Promise<readonly PackedResult[]> {
+  const { id, count, limits } = wanted;
+  const results: PackedResult[] = [];
+  while (results.length < count) {
+    const request = { partitionId: partition.id, id, start: results.length };
+    const call = { topic: resultsTopic, request, limits };
+    const next = await callLeader(replicas, partition, call).catch((error: unknown) =>
+      // One result is too large for a frame.
+      isKommanderError(error, 'REQUEST_REFUSED') ? [lostResult] : [],
+    );
+    if (next.length === 0) break;
+    results.push(...next);
+  }
+  return Array.from({ length: count }, (_, at) => results[at] ?? lostResult);
+}
+
+interface ResultsRequest {
+  readonly partitionId: PartitionId;
+  readonly id: WriteId;
+  /** The position of the first result that is wanted. */
+  readonly start: number;
+}
+
+export const resultsTopic: Topic<ResultsRequest, readonly PackedResult[], Replicas> = {
+  name: 'ledger-results',
+  request: record<ResultsRequest>({ partitionId: whole, id: writeIdCodec, start: whole }),
+  response: list(packedResult, commandsMax),
+  isReadOnly: true,
+  answer(replicas, { partitionId, id, start }) {
+    const receipt = ledPartition(replicas, partitionId).ledger?.writes.get(id.session);
+    const results = receipt?.id?.sequence === id.sequence ? receipt.results : undefined;
+    const rest = results?.slice(start) ?? [];
+    return rest.slice(0, Math.max(1, fitting(replicas, rest).length));
+  },
+};
+
+/** The first results, as many as certainly fit into half a frame. */
+function fitting({ peers }: Replicas, results: readonly PackedResult[]): readonly PackedResult[] {
+  let roomBytes = (peers.transport.frameBytesMax ?? Infinity) / 2;
+  const end = results.findIndex((each) => {
+    roomBytes -= 8 + (typeof each === 'string' ? 3 : 1) * each.length;
+    return roomBytes < 0;
+  });
+  return end < 0 ? results : results.slice(0, end);
+}

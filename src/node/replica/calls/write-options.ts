@@ -6,6 +6,13 @@ import type { Once } from '../proposals/write.ts';
 
 const keyBytesMax = 255;
 const defaultTicketMs = 60_000;
+const retried: Once = {
+  idempotencyKey: undefined,
+  fingerprint: undefined,
+  ifRangeVersion: undefined,
+  sequence: 0,
+  ticketMs: undefined,
+};
 
 /** @returns undefined for a write without a session @throws INVALID_ARGUMENT */
 export function checkedOnce(options: WriteOptions): Once | undefined {
@@ -21,6 +28,14 @@ export function checkedOnce(options: WriteOptions): Once | undefined {
     (idempotencyKey === undefined || !(fingerprint instanceof Uint8Array))
   )
     throw badArgument('fingerprint', 'it must be a Uint8Array, and needs an idempotencyKey');
+  const { ifRangeVersion } = options;
+  if (ifRangeVersion !== undefined && (idempotencyKey === undefined || !isWhole(ifRangeVersion, 0)))
+    throw badArgument(
+      'ifRangeVersion',
+      'it must be a whole number from 0, and needs an idempotencyKey',
+    );
+  if (ifRangeVersion !== undefined && !autoCommit)
+    throw badArgument('ifRangeVersion', 'a ticket may be committed in a later version');
   if (ticketMs !== undefined && (autoCommit || !isWhole(ticketMs, 1) || ticketMs > ticketMsMax))
     throw badArgument(
       'ticketMs',
@@ -32,9 +47,11 @@ export function checkedOnce(options: WriteOptions): Once | undefined {
       'retry',
       'a write with idempotencyKey or autoCommit: false is always retried',
     );
+  if (idempotencyKey === undefined && autoCommit) return retried;
   return {
     idempotencyKey,
     fingerprint: fingerprint && new Uint8Array(fingerprint),
+    ifRangeVersion,
     sequence: sequence ?? 0,
     ticketMs: autoCommit ? undefined : (ticketMs ?? defaultTicketMs),
   };

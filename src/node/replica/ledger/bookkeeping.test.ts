@@ -10,6 +10,7 @@ import {
   noCommands,
   ticketMsMax,
 } from '../../shared/formats/ledger-entries.ts';
+import { lostResult } from '../../shared/formats/results.ts';
 import { newApplying } from '../state/apply.ts';
 import { deliveredIndex, type Ledger, newLedger } from '../state/ledger.ts';
 import { absorb, decidedMax, enter, resultBytesMax } from './bookkeeping.ts';
@@ -63,6 +64,14 @@ test('above their budget, large old results go, and their receipts stay', () => 
     [true, false, false, true, true],
   );
   assert.equal(add(ledger, { kind: 'expire', throughIndex: 5, throughStamp: 0 }).resultBytes, 0);
+});
+
+test('a large result of a group goes without its small neighbours', () => {
+  const ledger = newLedger();
+  const place = { partitionId: 1, index: 1, term: 4, timestamp: 5 };
+  enter(ledger, write('a'), { place, results: ['1', 'x'.repeat(resultBytesMax), '3'] });
+  assert.deepEqual(ledger.writes.get('a')?.results, ['1', lostResult, '3']);
+  assert.equal(add(ledger, { kind: 'expire', throughIndex: 1, throughStamp: 0 }).resultBytes, 0);
 });
 
 test('a merge keeps the higher sequence, and its expiry moves `forgottenStamp` past both stamps', () => {

@@ -5,8 +5,15 @@ import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { timestampAfter } from '../../../time/timestamp.ts';
-import type { Decision, Expiry, LedgerEntry, LedgerRequest, WriteId } from '../../shared/index.ts';
-import { bytesOfCommands } from '../../shared/index.ts';
+import type {
+  Decision,
+  Expiry,
+  LedgerEntry,
+  LedgerRequest,
+  PackedResult,
+  WriteId,
+} from '../../shared/index.ts';
+import { bytesOfCommands, lostResult } from '../../shared/index.ts';
 import {
   countSession,
   type EntryPlace,
@@ -34,11 +41,8 @@ type Applied = Pick<Receipt, 'place' | 'results'>;
 export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): Receipt | undefined {
   const { index } = applied.place;
   if (content.kind === 'placeholder') {
-    const { fromIndex, throughIndex } = ledger.placeholders;
-    ledger.placeholders = {
-      fromIndex: throughIndex === index - 1 ? fromIndex : index,
-      throughIndex: index,
-    };
+    enterPlaceholder(ledger, index);
+    return undefined;
   }
   // A ledger that is ahead of the log has had this entry. A caller may still wait for its receipt,
   // so the entry is applied to a scratch ledger.
@@ -57,9 +61,16 @@ export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): R
     case 'expire':
       expire(changed, content, applied.place);
       return undefined;
-    case 'placeholder':
-      return undefined;
   }
+}
+
+export function enterPlaceholder(ledger: Ledger, index: LogIndex): void {
+  const { fromIndex, throughIndex } = ledger.placeholders;
+  ledger.placeholders = {
+    fromIndex: throughIndex === index - 1 ? fromIndex : index,
+    throughIndex: index,
+  };
+  ledger.index = Math.max(ledger.index, index);
 }
 
 function enterWrite(
@@ -203,19 +214,30 @@ function forget(ledger: Ledger, receipt: Receipt): void {
   ledger.forgottenStamp = Math.max(ledger.forgottenStamp, receipt.id?.stamp ?? 0);
 }
 
-/** Frees a quarter of the budget at once, because each call visits every receipt. */
+/**
+ * Frees a quarter of the budget at once, because each call visits every receipt. Results are weighed
+ * one by one, because those of a group belong to different callers.
+ */
 function dropResults(ledger: Ledger): void {
-  const weighed = receiptsOf(ledger).map((receipt) => ({ receipt, bytes: resultBytesOf(receipt) }));
-  // Sizes within a power of two count as equal.
-  weighed.sort(
-    (a, b) =>
-      Math.clz32(a.bytes) - Math.clz32(b.bytes) || a.receipt.sinceIndex - b.receipt.sinceIndex,
+  const weighed = receiptsOf(ledger).flatMap((receipt) =>
+    [...new Set(receipt.results?.map(smallnessOf))].map((smallness) => ({ receipt, smallness })),
   );
-  for (const { receipt, bytes } of weighed) {
+  weighed.sort((a, b) => a.smallness - b.smallness || a.receipt.sinceIndex - b.receipt.sinceIndex);
+  for (const { receipt, smallness } of weighed) {
     if (ledger.resultBytes <= 0.75 * resultBytesMax) return;
-    tableOf(ledger, receipt).set(nameOf(receipt), { ...receipt, results: undefined });
-    ledger.resultBytes -= bytes;
+    const table = tableOf(ledger, receipt);
+    const former = table.get(nameOf(receipt)) ?? receipt;
+    const kept = former.results?.map((each) => (smallnessOf(each) > smallness ? each : lostResult));
+    const results = kept?.some((each) => each !== lostResult) ? kept : undefined;
+    const lighter = { ...former, results };
+    table.set(nameOf(receipt), lighter);
+    ledger.resultBytes -= resultBytesOf(former) - resultBytesOf(lighter);
   }
+}
+
+/** Sizes within a power of two count as equal. */
+function smallnessOf({ length }: PackedResult): number {
+  return Math.clz32(resultOverheadBytes + length);
 }
 
 function tableOf({ writes, decided }: Ledger, { id }: Receipt): LazyMap<string, Receipt> {

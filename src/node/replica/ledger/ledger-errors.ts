@@ -18,6 +18,13 @@ export function keyReused(partitionId: PartitionId): KommanderError {
   );
 }
 
+export function rangeOutlived(partitionId: PartitionId, rangeVersion: number): KommanderError {
+  return new KommanderError(
+    `a split or merge has ended version ${rangeVersion} of the key's range; the write has had no effect and never will, divide it by the new ranges`,
+    { code: 'PARTITION_MOVED', details: { partitionId, rangeVersion } },
+  );
+}
+
 export function tooManySessions(partitionId: PartitionId, sessionsMax: number): KommanderError {
   return new KommanderError(
     `partition ${partitionId} remembers ${sessionsMax} sessions, the maximum; nothing was written, try again later, use fewer keys with sequences, or raise sessionsMax`,

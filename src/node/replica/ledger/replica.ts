@@ -11,6 +11,7 @@ import { noteLedgerUsed } from '../../peers/index.ts';
 import type { LedgerEntry, SnapshotDescriptor } from '../../shared/index.ts';
 import {
   ledgerPart,
+  lostResult,
   packResult,
   partOf,
   payloadTimestamp,
@@ -20,7 +21,7 @@ import { damagedBase, openStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
-import { absorb, enter, halfOf } from './bookkeeping.ts';
+import { absorb, enter, enterPlaceholder, halfOf } from './bookkeeping.ts';
 import { sightingOf } from './deadlines.ts';
 import { endClaim, ledgerOf } from './judging.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
@@ -45,8 +46,7 @@ export function applyToLedger(
   { entry, content, ownResults }: AppliedEntry,
 ): Outcome {
   const ledger = ledgerOf(partition);
-  const packed = ownResults?.map((result) => packResult(partition.machine, result));
-  const results = packed?.every((each) => each !== undefined) ? packed : undefined;
+  const results = ownResults?.map((result) => packResult(partition.machine, result) ?? lostResult);
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
   endClaim(ledger, content);
   const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
@@ -60,6 +60,12 @@ export function applyToLedger(
     forgottenStamp: ledger.forgottenStamp,
     ownResults: isRecalled ? undefined : ownResults,
   };
+}
+
+/** As `applyToLedger`, without an outcome, for which nobody waits. */
+export function applyPlaceholder(replicas: Replicas, partition: Partition, entry: Entry): void {
+  enterPlaceholder(ledgerOf(partition), entry.index);
+  noteLedgerUsed(replicas.peers);
 }
 
 function placeOf({ id: partitionId }: Partition, entry: Entry): EntryPlace {

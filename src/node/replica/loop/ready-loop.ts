@@ -43,6 +43,7 @@ export function runTurn(replicas: Replicas): void {
   const { turns, node } = replicas;
   beginTurn(turns);
   try {
+    replicas.owner.onTurn();
     if (node.state === 'closed' || node.state === 'failed') return;
     runRounds(replicas);
   } finally {

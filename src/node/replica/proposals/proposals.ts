@@ -8,14 +8,14 @@ import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../../raft/types.ts';
-import type { CommitResult, OutgoingPayload } from '../../shared/index.ts';
+import type { CommitResult, LedgerRequest, OutgoingPayload } from '../../shared/index.ts';
 import { nowMs, payloadTimestamp } from '../../shared/index.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Proposal } from '../state/proposals.ts';
+import { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
 import { answerHeld, answerInTurn, isPortioning } from './answering.ts';
@@ -47,7 +47,7 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
   // The disk of another leader may have room.
   if (isLeader && isDiskFull(replicas)) throw diskFull(replicas, partition);
   const { queuedEntriesMax, queuedBytesMax } = replicas.settings;
-  const entries = proposals.entries + proposal.entryCount;
+  const entries = proposals.entries + proposal.weight;
   const bytes = proposals.bytes + proposal.bytes;
   const isOwn = proposal.systemType !== undefined;
   // The queue of a busy partition is always full. Without this exemption the partition would get no
@@ -89,7 +89,7 @@ export function sendProposal(
 
 /** Counts a proposal against the limits of its partition, until `uncount`. */
 function count({ proposals }: Partition, proposal: Proposal): void {
-  proposals.entries += proposal.entryCount;
+  proposals.entries += proposal.weight;
   proposals.bytes += proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount += 1;
 }
@@ -97,6 +97,28 @@ function count({ proposals }: Partition, proposal: Proposal): void {
 /** Whether the caller gave up while its write was still queued. Such a write is never appended. */
 export function isAbandoned({ origin }: Proposal): boolean {
   return origin.kind !== 'peer' && origin.wait.isSettled;
+}
+
+/** Whether the request is in the queue, and so has not left this node or reached its log. */
+export function isQueued({ proposals }: Partition, request: LedgerRequest): boolean {
+  return proposals.queue.some((proposal) => proposal.request === request);
+}
+
+/** Puts a smaller request in the place of a queued one. */
+export function amendQueued(
+  partition: Partition,
+  former: LedgerRequest,
+  request: LedgerRequest,
+  payload: OutgoingPayload,
+): void {
+  const { queue } = partition.proposals;
+  const at = queue.findIndex((proposal) => proposal.request === former);
+  const queued = must(queue[at], 'only a queued request is amended');
+  const { isBatch, mayForward, origin, rangeVersion } = queued;
+  const amended = new Proposal([payload], { isBatch, mayForward, origin, rangeVersion, request });
+  uncount(partition, queued);
+  count(partition, amended);
+  queue[at] = amended;
 }
 
 /** Takes the first proposals out of the queue; by default all. They stay counted. */
@@ -350,7 +372,7 @@ function fail(partition: Partition, proposal: Proposal, error: KommanderError): 
 }
 
 export function uncount({ proposals }: Partition, proposal: Proposal): void {
-  proposals.entries -= proposal.entryCount;
+  proposals.entries -= proposal.weight;
   proposals.bytes -= proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount -= 1;
 }

@@ -18,6 +18,7 @@ export interface Write extends WaitLimits {
 export interface Once {
   readonly idempotencyKey: string | undefined;
   readonly fingerprint: Uint8Array | undefined;
+  readonly ifRangeVersion: number | undefined;
   readonly sequence: number;
   /** Undefined unless it opens a ticket. */
   readonly ticketMs: number | undefined;

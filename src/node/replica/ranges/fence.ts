@@ -19,6 +19,7 @@ import {
   isBorrowed,
   isSystemType,
   OutgoingPayload,
+  payloadType,
   systemTypes,
 } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -59,8 +60,8 @@ function mayHoldStep({ id, machine, raft: { log }, applying }: Partition): boole
 export function stepIn(entry: Entry): RangeStep | undefined {
   if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
     return undefined;
-  const { type, data } = decodePayload(entry);
-  return type === systemTypes.range ? decode(rangeStepCodec, data) : undefined;
+  if (payloadType(entry) !== systemTypes.range) return undefined;
+  return decode(rangeStepCodec, decodePayload(entry).data);
 }
 
 /**

@@ -39,6 +39,8 @@ export interface ReplicaOwner {
   readonly trace: CoreTrace | undefined;
   /** Applies an entry that changes the roster or the map. @returns its result for the proposer */
   readonly applySystemEntry: (partition: Partition, entry: Entry, type: string) => unknown;
+  /** A turn begins, and takes the proposals that are submitted now. */
+  readonly onTurn: () => void;
   /** The first entry of a leader was applied. */
   readonly onTermBegun: (partition: Partition) => void;
   /** The replica of partition 0 lags, so that this node's map may be old. */

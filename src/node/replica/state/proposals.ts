@@ -8,7 +8,13 @@ import type { MembershipResult } from '../../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
 import type { CommitResult, Expiry, LedgerRequest, Wait } from '../../shared/index.ts';
-import { isReserved, OutgoingPayload, systemTypes, typeBytes } from '../../shared/index.ts';
+import {
+  isGroup,
+  isReserved,
+  OutgoingPayload,
+  systemTypes,
+  typeBytes,
+} from '../../shared/index.ts';
 
 /**
  * Who gets the answer: a caller on this node, for a write or a membership change, or the node that
@@ -53,6 +59,8 @@ export class Proposal implements Handling {
   /** Empty once the entries are in the log. */
   payloads: readonly OutgoingPayload[];
   readonly entryCount: number;
+  /** What it counts as in `Proposals.entries`: a group counts as its commands. */
+  readonly weight: number;
   readonly bytes: number;
   /** The entry type, if it is one of the library's own. Such a proposal has one entry. */
   readonly systemType: string | undefined;
@@ -76,6 +84,8 @@ export class Proposal implements Handling {
     const [first] = payloads;
     this.payloads = payloads;
     this.entryCount = payloads.length;
+    this.weight =
+      request !== undefined && isGroup(request) ? request.commands.length : payloads.length;
     this.bytes = bytes;
     // The requests of sessions and tickets count as the application's writes.
     const isOwn =

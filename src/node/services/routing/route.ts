@@ -29,9 +29,9 @@ import {
   writeHere,
   writeThere,
 } from '../../replica/index.ts';
-import type { ReadOptions, Route, RoutedAnswer, RoutedCommit } from '../../shared/index.ts';
+import type { Probe, ReadOptions, Route, RoutedAnswer, RoutedCommit } from '../../shared/index.ts';
 import { badArgument, probed, writeProbe } from '../../shared/index.ts';
-import { writeOnce } from '../sessions/sessions.ts';
+import { sendGathered, writeOnce } from '../sessions/gathering.ts';
 import type { Services } from '../state/context.ts';
 
 /** The package's entry exports it from here, because the entry may not import `cluster`. */
@@ -87,27 +87,32 @@ async function readWith<Result>(
   return await retry(services.peers, read, whenMoved, attempt);
 }
 
-async function replicate(
-  services: Services,
-  hash: number,
-  given: WriteArguments,
-): Promise<RoutedCommit> {
+function replicate(services: Services, hash: number, given: WriteArguments): Promise<RoutedCommit> {
   const { replicas } = services;
   const probe = writeProbe(services);
-  const owner = (): PartitionId => partitionOfHash(services.cluster.map.ranges, hash);
-  let write: Write;
   try {
-    write = checkedWrite(replicas, ...given);
-    checkRoom(replicas, partitionOf(replicas, owner()), write);
+    const write = checkedWrite(replicas, given[0], given[1], given[2]);
+    const partitionId = partitionOfHash(services.cluster.map.ranges, hash);
+    checkRoom(replicas, partitionOf(replicas, partitionId), write);
+    write.trace = probe.trace;
+    if (write.once !== undefined) return writeOnce(services, write, { partitionId, hash }, probe);
+    sendGathered(services, partitionId);
+    return writePlain(services, write, hash, probe);
   } catch (error) {
     probe.fail(error);
-    throw error;
+    return Promise.reject(error as Error);
   }
-  write.trace = probe.trace;
-  if (write.once !== undefined)
-    return await writeOnce(services, write, { partitionId: owner(), hash }, probe);
+}
+
+async function writePlain(
+  services: Services,
+  write: Write,
+  hash: number,
+  probe: Probe,
+): Promise<RoutedCommit> {
+  const { replicas } = services;
   const attempt = async (): Promise<RoutedCommit> => {
-    const partition = partitionOf(replicas, owner());
+    const partition = partitionOf(replicas, partitionOfHash(services.cluster.map.ranges, hash));
     write.trace?.routed(partition.id);
     const submit = !write.mayForward || isWrittenHere(replicas, partition) ? writeHere : writeThere;
     const rangeVersion = routedVersion(replicas, partition.id);
@@ -120,7 +125,7 @@ async function replicate(
     return { partitionId: partition.id, index, term, timestamp, result };
   };
   const policy = write.mayForward ? whenMisrouted : whenMoved;
-  return probed(probe, retry(services.peers, write, policy, attempt));
+  return await probed(probe, retry(services.peers, write, policy, attempt));
 }
 
 /** Queries the partition that `owner` names at each attempt, from any node. */

@@ -12,7 +12,7 @@ import { copyOf } from '../../../typed/data/copy.ts';
 import { jsonCodec } from '../../../typed/data/json-codec.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
 import type { Instance } from '../../../typed/instance.ts';
-import { instanceOf, type TypedMachine } from '../../../typed/machine.ts';
+import { instanceOf, sharedEntryOf, type TypedMachine } from '../../../typed/machine.ts';
 import { refusedArgument } from '../../../typed/service/calls.ts';
 import { tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
@@ -80,6 +80,7 @@ export function typedPartition<State, Command, Result, Queries>(
   });
   return {
     ...calls,
+    partitionId,
     async *entries(options) {
       for await (const { type, data, ...place } of node.entries(partitionId, options)) {
         let command: Command;
@@ -179,18 +180,15 @@ function typedCalls<State, Command, Result, Queries>(
     partitionId: target.partitionId(),
     ...commit,
   });
-  return {
-    get partitionId() {
-      return target.partitionId();
-    },
+  const calls: Omit<TypedRoute<State, Command, Result, Queries>, 'partitionId'> = {
     async replicate(command: Command, options?: WriteOptions) {
-      const commit = await target.write(machine.encode(command), options);
+      const commit = await target.write(sharedEntryOf(machine, command), options);
       return (commit.ticket === undefined ? resultOf(commit.result) : placed(commit)) as never;
     },
     async replicateAll(commands: readonly Command[], options?: WriteOptions) {
       if (!Array.isArray(commands)) throw badArgument('commands', typeof commands);
       const commit = await target.writeAll(
-        Array.from(commands, (command: Command) => machine.encode(command)),
+        Array.from(commands, (command: Command) => sharedEntryOf(machine, command)),
         options,
       );
       return placed({ ...commit, result: resultOf(commit.result) }) as never;
@@ -219,6 +217,20 @@ function typedCalls<State, Command, Result, Queries>(
       return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },
   };
+  return Object.assign(new Placed(target), calls);
+}
+
+/** A class, because making an object with a getter of its own costs more than a write. */
+class Placed {
+  readonly #target: Target;
+
+  constructor(target: Target) {
+    this.#target = target;
+  }
+
+  get partitionId(): PartitionId {
+    return this.#target.partitionId();
+  }
 }
 
 function instanceFor(owner: Owner, partitionId: PartitionId, machine: unknown): Instance<unknown> {

@@ -1,19 +1,22 @@
 // Brings a request of the ledger to the leader, and repeats it until its outcome is known or its
 // time is over. The leader gives at most one of the attempts an effect.
 
-import { must } from '../../../base/assert.ts';
+import { assert, must } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
 import type { RetryPolicy } from '../../peers/index.ts';
 import { checkUpgraded, mayBecomeAvailable, peerHas, retry } from '../../peers/index.ts';
 import type { Attempt, Outcome, Partition, Receipt } from '../../replica/index.ts';
 import {
+  amendQueued,
   askHere,
   askThere,
   isInUse,
+  isQueued,
   isWrittenHere,
+  keyPrefix,
   mayWriteThere,
+  neverTaken,
   partitionMoved,
   partitionOf,
   routedVersion,
@@ -22,15 +25,7 @@ import {
 import type { LedgerRequest, RoutedCommit, WaitLimits } from '../../shared/index.ts';
 import { ledgerPayload, nowMs, unpackResults } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
-
-/**
- * Where a request goes. With a hash, each attempt goes to the partition that owns the hash then.
- * Without one, it goes to the partition, as long as its range stays the same.
- */
-export interface Destination {
-  readonly partitionId: PartitionId;
-  readonly hash: number | undefined;
-}
+import type { Destination } from '../state/sessions.ts';
 
 interface Routing {
   readonly to: Destination;
@@ -38,6 +33,8 @@ interface Routing {
   readonly rangeVersion: number;
   readonly mayForward: boolean;
   readonly limits: WaitLimits;
+  /** The write may have keys with other hashes too, so it takes effect only in that version. */
+  readonly isPinned?: boolean;
 }
 
 /**
@@ -63,14 +60,20 @@ const overloads: ReadonlySet<string> = new Set([
   'TOO_MANY_TICKETS',
 ]);
 
+const noOutcome: Outcome = { receipt: undefined, isRecalled: false, forgottenStamp: 0 };
+
 /** The attempts of one request, and the policy by which they are repeated. */
 export class Submission implements RetryPolicy {
   readonly isIdempotent = true;
   /** An attempt that has failed may have taken effect. */
   wasUncertain = false;
+  /** The range of a pinned write has changed, so that no attempt can take effect any more. */
+  hasMoved = false;
   readonly #services: Services;
-  readonly #request: LedgerRequest;
-  readonly #payload: Attempt['payload'];
+  #request: LedgerRequest;
+  #payload: Attempt['payload'];
+  /** The error of the last attempt, until the next one begins. */
+  #failure: KommanderError | undefined;
   readonly #routing: Routing;
   #partition: Partition | undefined;
   #attemptMs: number;
@@ -96,15 +99,41 @@ export class Submission implements RetryPolicy {
     return retry(this.#services.peers, this.#routing.limits, this, Submission.#attempt);
   }
 
+  /** Whether no attempt can have had an effect, and none is on its way to a log. */
+  isUnsent(): boolean {
+    if (this.wasUncertain) return false;
+    if (this.#failure !== undefined) return true;
+    return this.#partition !== undefined && isQueued(this.#partition, this.#request);
+  }
+
+  /** The error for a caller whose time is over while `isUnsent`. */
+  whyUnsent(): KommanderError {
+    return this.#failure ?? neverTaken(this.#services.replicas, this.partition);
+  }
+
+  /** Replaces the request, which keeps its place in the queue. Only while `isUnsent`. */
+  amend(request: LedgerRequest): void {
+    const payload = ledgerPayload(request);
+    if (this.#failure === undefined) amendQueued(this.partition, this.#request, request, payload);
+    this.#request = request;
+    this.#payload = payload;
+  }
+
   static #attempt(this: void, submission: Submission): Promise<Outcome> {
     const services = submission.#services;
-    const request = submission.#request;
     const { replicas } = services;
     const { to, rangeVersion, mayForward, limits } = submission.#routing;
     const deadlineMs = Math.min(limits.deadlineMs, nowMs(services) + submission.#attemptMs);
     submission.#attemptDeadlineMs = deadlineMs;
+    submission.#failure = undefined;
     const partition = readyPartition(services, to);
     submission.#partition = partition;
+    if (hasOutlivedRange(services, submission.#routing, partition)) {
+      if (!mayHaveReceipt(submission.#request, submission.wasUncertain))
+        return Promise.resolve(noOutcome);
+      submission.#onlyInquire();
+    }
+    const request = submission.#request;
     limits.trace?.routed(partition.id);
     if (request.kind !== 'decide') checkUnderstood(services, partition);
     const ask = !mayForward || isWrittenHere(replicas, partition) ? askHere : askThere;
@@ -118,8 +147,22 @@ export class Submission implements RetryPolicy {
     });
   }
 
-  mayRetry({ code, retryable }: KommanderError, wasUncertain: boolean): boolean {
+  /**
+   * Every heir of the range has its receipts, so the owner of any of the hashes knows the outcome.
+   * A stamp of 0 counts as forgotten: the leader only recalls the receipt, and writes nothing.
+   */
+  #onlyInquire(): void {
+    const request = this.#request;
+    assert('id' in request, 'only a write is pinned');
+    this.hasMoved = true;
+    this.#request = { ...request, id: { ...request.id, stamp: 0 } };
+    this.#payload = ledgerPayload(this.#request);
+  }
+
+  mayRetry(error: KommanderError, wasUncertain: boolean): boolean {
+    const { code, retryable } = error;
     const { to, mayForward } = this.#routing;
+    this.#failure = error;
     this.wasUncertain = wasUncertain;
     if (nowMs(this.#services) >= this.#attemptDeadlineMs) this.#attemptMs *= 2;
     const isHandingOver = code === 'DISK_FULL' && this.#awaitsHandOver();
@@ -136,6 +179,23 @@ export class Submission implements RetryPolicy {
     this.#handOverEndMs ??= nowMs(peers) + handOverElectionTimeouts * settings.electionMs;
     return nowMs(peers) < this.#handOverEndMs;
   }
+}
+
+/**
+ * The versions of a hash only grow, whichever partition owns it.
+ * @throws PARTITION_MOVED this node's map is older than the caller's
+ */
+function hasOutlivedRange({ replicas }: Services, routing: Routing, { id }: Partition): boolean {
+  const { to, rangeVersion, isPinned } = routing;
+  if (isPinned !== true || to.hash === undefined) return false;
+  const present = routedVersion(replicas, id);
+  if (present < rangeVersion) throw partitionMoved(id);
+  return present > rangeVersion;
+}
+
+/** A write with an idempotency key may have taken effect through another call. */
+function mayHaveReceipt(request: LedgerRequest, wasUncertain: boolean): boolean {
+  return wasUncertain || ('id' in request && request.id.session.startsWith(keyPrefix));
 }
 
 /** @throws UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */

@@ -1,10 +1,12 @@
 // Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger
 // keeps only its last one. A caller names its session by an idempotency key; otherwise the write
-// uses one of the node's own sessions for the time of the call.
+// uses one of the node's own sessions for the time of the call, alone or in a group (`groups.ts`).
 
 import { must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { ownReplicaId } from '../../peers/index.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
+import type { ProposalInput } from '../../../ports/state-machine.ts';
+import { obstaclesOf, ownReplicaId } from '../../peers/index.ts';
 import type { Write } from '../../replica/index.ts';
 import {
   dropped,
@@ -13,53 +15,64 @@ import {
   hasFingerprint,
   keyPrefix,
   keyReused,
-  partitionOf,
-  routedVersion,
+  rangeOutlived,
   sessionExpired,
 } from '../../replica/index.ts';
-import type { LedgerRequest, Probe, RoutedCommit, WriteId } from '../../shared/index.ts';
-import { nowMs, probed, typeText } from '../../shared/index.ts';
+import type { LedgerRequest, RoutedCommit, WriteId } from '../../shared/index.ts';
+import { badArgument, nowMs, typeText } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
-import type { OwnSession } from '../state/sessions.ts';
-import { commitOf, type Destination, Submission } from './retrying.ts';
+import type { Call, Destination, OwnSession } from '../state/sessions.ts';
+import { commitOf, Submission } from './retrying.ts';
 
-/** @throws as `replicate` */
-export async function writeOnce(
-  services: Services,
-  write: Write,
-  to: Destination,
-  probe: Probe,
-): Promise<RoutedCommit> {
-  const { idempotencyKey, sequence } = must(write.once, 'the write is one of a session');
-  if (idempotencyKey !== undefined)
-    return await probed(
-      probe,
-      writeIn(services, { session: keyPrefix + idempotencyKey, sequence }, { write, to }),
-    );
-  const idle = idleSessions(services, to);
-  const own = idle.pop() ?? newSession(services);
+/** Answers the call, by a request that has no other write. */
+export function writeAlone(services: Services, call: Call): void {
+  const { idempotencyKey, sequence } = must(call.write.once, 'the write is one of a session');
+  const own = idempotencyKey === undefined ? takeSession(services, call) : undefined;
+  writeIn(services, own ?? { session: keyPrefix + idempotencyKey, sequence }, call).then(
+    (commit) => {
+      if (own !== undefined) giveBack(services, call, own, undefined);
+      call.succeed(commit);
+    },
+    (error: unknown) => {
+      if (own !== undefined) giveBack(services, call, own, error);
+      call.fail(error);
+    },
+  );
+}
+
+/** One of the node's own sessions, with the sequence of its next write. */
+export function takeSession(services: Services, to: Destination): OwnSession {
+  const own = idleSessions(services, to)?.pop() ?? newSession(services);
   own.sequence += 1;
-  let mayHaveReceipt = true;
-  try {
-    return await probed(probe, writeIn(services, own, { write, to }));
-  } catch (error) {
-    // If the unused sessions of a refused burst were kept, they would displace the sessions that
-    // have their places in the ledger.
-    if (isKommanderError(error) && !error.mayHaveCommitted) mayHaveReceipt = own.sequence > 1;
-    throw error;
-  } finally {
-    const { sessionsMax, queuedEntriesMax } = services.settings;
-    // If an attempt is still under way, it takes effect before the session's next write or never.
-    if (mayHaveReceipt && idle.length < sessionsMax + queuedEntriesMax) idle.push(own);
-  }
+  return own;
+}
+
+/**
+ * If an attempt is still under way, it takes effect before the session's next write or never.
+ *
+ * @param failure of its write, if that has failed
+ */
+export function giveBack(
+  services: Services,
+  to: Destination,
+  own: OwnSession,
+  failure: unknown,
+): void {
+  // If the unused sessions of a refused burst were kept, they would displace the sessions that have
+  // their places in the ledger.
+  if (own.sequence === 1 && isKommanderError(failure) && !failure.mayHaveCommitted) return;
+  const { sessionsMax, queuedEntriesMax } = services.settings;
+  const idle = idleSessions(services, to);
+  if (idle !== undefined && idle.length < sessionsMax + queuedEntriesMax) idle.push(own);
 }
 
 /**
  * Each partition has sessions of its own. Otherwise every session would come to have a receipt in
  * every partition.
  */
-function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] {
-  const partition = partitionOf(services.replicas, partitionId);
+function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] | undefined {
+  const partition = services.replicas.partitions.get(partitionId);
+  if (partition === undefined) return undefined;
   const known = services.sessions.idle.get(partition);
   if (known !== undefined) return known;
   const idle: OwnSession[] = [];
@@ -77,25 +90,40 @@ function newSession(services: Services): OwnSession {
   return { session: parts.join('.'), sequence: 0 };
 }
 
-interface Routed {
-  readonly write: Write;
-  readonly to: Destination;
+export function firstStamp({ replicas, time }: Services, { partitionId }: Destination): number {
+  // Stamps from a wrong clock may have raised `forgottenStamp` above the time.
+  const knownStamp = replicas.partitions.get(partitionId)?.ledger?.forgottenStamp ?? 0;
+  return Math.max(knownStamp + 1, time.hybrid.now());
 }
 
-async function writeIn(
-  services: Services,
-  session: OwnSession,
-  routed: Routed,
-): Promise<RoutedCommit> {
-  const { write, to } = routed;
-  // Stamps from a wrong clock may have raised `forgottenStamp` above the time.
-  let knownStamp = services.replicas.partitions.get(to.partitionId)?.ledger?.forgottenStamp ?? 0;
-  const rangeVersion = routedVersion(services.replicas, to.partitionId);
-  const routing = { to, rangeVersion, mayForward: write.mayForward, limits: write };
+export function addCommands(commands: ProposalInput[], { payloads }: Write): void {
+  for (const { type, data } of payloads)
+    commands.push(new Command(typeText(type, 0, type.byteLength), data));
+}
+
+const Command = plainConstructor(function (
+  this: Unfinished<ProposalInput>,
+  type: string,
+  data: Uint8Array,
+) {
+  this.type = type;
+  this.data = data;
+});
+
+async function writeIn(services: Services, session: OwnSession, call: Call): Promise<RoutedCommit> {
+  const { write } = call;
+  const pinnedVersion = write.once?.ifRangeVersion;
+  if (pinnedVersion !== undefined) checkPinnable(services, call);
+  const routing = {
+    to: call,
+    rangeVersion: pinnedVersion ?? call.rangeVersion,
+    isPinned: pinnedVersion !== undefined,
+    mayForward: write.mayForward,
+    limits: write,
+  };
   const begunMs = nowMs(services);
-  for (;;) {
-    const stamp = Math.max(knownStamp + 1, services.time.hybrid.now());
-    const request = stampedRequest(services, { ...session, stamp }, routed);
+  for (let stamp = firstStamp(services, call); ; ) {
+    const request = stampedRequest(services, session, stamp, call);
     const submission = new Submission(services, request, routing);
     const outcome = await submission.send();
     const { receipt, forgottenStamp } = outcome;
@@ -106,6 +134,8 @@ async function writeIn(
     }
     if ((receipt?.id?.sequence ?? 0) > session.sequence)
       throw sessionExpired(partitionId, 'its key was used with a higher sequence');
+    if (submission.hasMoved && forgottenStamp < stamp)
+      throw rangeOutlived(partitionId, routing.rangeVersion);
     // An earlier call with this key may have been forgotten while this one was under way.
     const isLate =
       write.once?.idempotencyKey !== undefined &&
@@ -114,20 +144,33 @@ async function writeIn(
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may
     // begin anew.
-    knownStamp = Math.max(stamp, forgottenStamp);
+    stamp = Math.max(stamp + 1, forgottenStamp + 1, services.time.hybrid.now());
     if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }
 }
 
+/** @throws INVALID_ARGUMENT, UPGRADE_NEEDED */
+function checkPinnable({ peers }: Services, { hash }: Destination): void {
+  if (hash === undefined) throw badArgument('ifRangeVersion', 'it needs route, or the option key');
+  // Through a node of an earlier release, the caller could not repeat the write.
+  const [obstacle] = obstaclesOf(peers, 'groups');
+  if (obstacle === undefined) return;
+  const { nodeId: peer } = obstacle;
+  throw new KommanderError(
+    `"${peer}" runs an earlier version, which lacks ifRangeVersion; nothing was written, upgrade all nodes first`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
+}
+
 function stampedRequest(
   services: Services,
-  { session, sequence, stamp }: Omit<WriteId, 'fingerprint'>,
-  { write: { payloads, isBatch, once }, to }: Routed,
+  { session, sequence }: OwnSession,
+  stamp: number,
+  to: Call,
 ): Extract<LedgerRequest, { readonly id: WriteId }> {
-  const commands = payloads.map(({ type, data }) => ({
-    type: typeText(type, 0, type.byteLength),
-    data,
-  }));
+  const { isBatch, once } = to.write;
+  const commands: ProposalInput[] = [];
+  addCommands(commands, to.write);
   const ticketMs = once?.ticketMs;
   const kind = ticketMs === undefined ? 'write' : 'prepare';
   const compared =

@@ -29,6 +29,7 @@ import {
   retryingMs,
 } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
+import { sendAllGathered } from './gathering.ts';
 import { commitOf, Submission } from './retrying.ts';
 
 export function ticketMethods(services: Services): TicketMethods {
@@ -62,6 +63,7 @@ async function decide(
   checkOptionNames(services, checked);
   const to = homeOfTicket(ticket);
   const limits = limitsOf(services, checked, retryingMs(services));
+  sendAllGathered(services);
   const rangeVersion = routedVersion(services.replicas, to.partitionId);
   const request = { kind: 'decide', ticket, decision, ...noCommands } as const;
   const submission = new Submission(services, request, {

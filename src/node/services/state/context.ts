@@ -8,7 +8,7 @@ import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
-import type { OwnSessions } from './sessions.ts';
+import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 export interface Services extends Shared {
   readonly peers: Peers;
@@ -30,7 +30,7 @@ export function newServices(shared: Shared, control: Control): Services {
     control,
     history: newHistory(nowMs(shared)),
     backups: newBackups(),
-    sessions: { idle: new WeakMap(), count: 0 },
+    sessions: newOwnSessions(),
     rebuilding: new Set(),
   };
 }

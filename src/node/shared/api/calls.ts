@@ -58,6 +58,13 @@ export interface WriteOptions extends ReplicateOptions {
   readonly fingerprint?: Uint8Array;
   /** Lets one key serve many writes in turn, each with a higher number. Default: 0. */
   readonly sequence?: number;
+  /**
+   * With `idempotencyKey` and a key: the write takes effect only while the key's partition has this
+   * `rangeVersion`, so a list may have other keys of that range. Later a repetition still gets the
+   * first result. If there is none, it fails with PARTITION_MOVED and `details.rangeVersion`: then no
+   * call with this version has had an effect, or ever will.
+   */
+  readonly ifRangeVersion?: number;
   /** If false, the entries are replicated as with `retry`, but wait for `commit` of the ticket. */
   readonly autoCommit?: boolean;
   /** Milliseconds until an open ticket is rolled back, 1 … 604_800_000 (default 60_000). */

@@ -16,6 +16,7 @@ export type FeatureName =
   | 'loans'
   | 'fingerprints'
   | 'gaps'
+  | 'groups'
   | 'services';
 
 /** A member that keeps the cluster from using a feature. */

@@ -7,6 +7,7 @@ import {
   type Codec,
   choice,
   decode,
+  encode,
   encodeShared,
   flag,
   optional,
@@ -18,7 +19,14 @@ import {
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine.ts';
 import { type Entry, EntryKind, type LogIndex } from '../../../raft/types.ts';
-import { decodePayload, OutgoingPayload, payloadTimestamp, typeText } from './payload.ts';
+import {
+  decodePayload,
+  OutgoingPayload,
+  payloadDataStart,
+  payloadTimestamp,
+  payloadType,
+  typeText,
+} from './payload.ts';
 import { isSystemType, reservedPrefix, systemTypes } from './system-types.ts';
 
 /** Commands in one entry. */
@@ -55,9 +63,11 @@ export interface TicketTerms {
 export const decisions = ['committed', 'rolledBack', 'expired', 'split'] as const;
 export type Decision = (typeof decisions)[number];
 
+export type WriteRequest = { readonly kind: 'write'; readonly id: WriteId } & Commands;
+
 /** What any node may ask of the leader. A request for a decision has no commands. */
 export type LedgerRequest =
-  | ({ readonly kind: 'write'; readonly id: WriteId } & Commands)
+  | WriteRequest
   | ({ readonly kind: 'prepare'; readonly id: WriteId } & TicketTerms & Commands)
   | ({ readonly kind: 'decide'; readonly ticket: string; readonly decision: Decision } & Commands);
 
@@ -79,6 +89,11 @@ export type LedgerEntry =
   | { readonly kind: 'placeholder' };
 
 export const noCommands: Commands = { commands: [], isBatch: false };
+
+/** Whether an entry has the writes of several callers: it has several commands, but is no list. */
+export function isGroup(entry: LedgerEntry): entry is WriteRequest & { readonly isBatch: false } {
+  return entry.kind === 'write' && !entry.isBatch && entry.commands.length > 1;
+}
 
 // Every replica reads a write id for every write of a session, so this codec is written by hand.
 export const writeIdCodec: Codec<WriteId> = {
@@ -171,8 +186,23 @@ function hasValidType({ type }: ProposalInput): boolean {
 /** The content of a log entry, if the entry belongs to the ledger. @throws MalformedBytesError */
 export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
   if (!hasPayload(entry) || !isSystemType(entry)) return undefined;
-  const { type, data } = decodePayload(entry);
-  return type === systemTypes.ledger ? decode(ledgerEntryCodec, data) : undefined;
+  if (payloadType(entry) !== systemTypes.ledger) return undefined;
+  const { bytes, end } = entry;
+  const start = payloadDataStart(entry);
+  // Most entries of a busy ledger are placeholders.
+  const isPlaceholder =
+    end - start === placeholderData.length &&
+    bytes[start] === placeholderData[0] &&
+    bytes[start + 1] === placeholderData[1];
+  return isPlaceholder ? placeholder : decode(ledgerEntryCodec, bytes.subarray(start, end));
+}
+
+const placeholder: LedgerEntry = { kind: 'placeholder' };
+/** The version of the format, and the kind. */
+const placeholderData = encode(ledgerEntryCodec, placeholder);
+
+export function placeholderPayload(): OutgoingPayload {
+  return new OutgoingPayload(ledgerType, placeholderData);
 }
 
 export function hasPayload({ kind, start, end }: Entry): boolean {

@@ -8,6 +8,9 @@ import type { StateMachine } from '../../../ports/state-machine.ts';
 /** Bytes, or else JSON, which is empty for `undefined`. */
 export type PackedResult = Uint8Array | string;
 
+/** Stands for a result that is not kept. It is no JSON, so that no release can unpack it. */
+export const lostResult: PackedResult = '?';
+
 const optionalBytes = optional(block);
 /** From this length on, Node.js encodes a text faster than the loop of a `ByteWriter`. */
 const nativeLengthMin = 1_024;
@@ -49,7 +52,8 @@ export function unpackResults(
 ): readonly unknown[] {
   let cause: unknown;
   try {
-    if (packed !== undefined) return packed.map((each) => unpackResult(machine, each));
+    if (packed?.includes(lostResult) === false)
+      return packed.map((each) => unpackResult(machine, each));
   } catch (error) {
     cause = error;
   }

@@ -3,15 +3,20 @@
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { expectedText, isValid, type Rule, timerMsMax } from '../../../base/option-table.ts';
+import { isObject } from '../../../base/plain-object.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { batchLimits, consistencies, type Operation } from '../../../client/protocol/batch.ts';
+import {
+  batchLimits,
+  consistencies,
+  type Group,
+  type Operation,
+} from '../../../client/protocol/batch.ts';
 import { bodyTooLarge, jsonOf } from '../../../net/index.ts';
-import { isValidKey, keyValueLimits } from '../../store/command.ts';
+import { isValidKey, type KeyValueCommand, keyValueLimits } from '../../store/command.ts';
 
 const aCount = { min: 0, max: Number.MAX_SAFE_INTEGER };
 
-const writeRules: Readonly<Record<string, Rule>> = {
-  ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
+const onceRules: Readonly<Record<string, Rule>> = {
   idempotencyKey: {
     expected: '1 to 255 characters of printable ASCII',
     accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
@@ -19,6 +24,9 @@ const writeRules: Readonly<Record<string, Rule>> = {
   sequence: aCount,
   ageMs: aCount,
 };
+
+const writeRules = { ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 }, ...onceRules };
+const groupRules = new Map(Object.entries<Rule>({ rangeVersion: aCount, ...onceRules }));
 
 const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
   Object.entries<Record<string, Rule>>({
@@ -50,11 +58,50 @@ export function parseBatch(body: Uint8Array): readonly unknown[] {
 export function parseOperation(given: unknown): Operation {
   const fields = Object(given) as Readonly<Record<string, unknown>>;
   const rules = rulesByOp.get(fields.op);
-  if (rules === undefined) throw invalidArgument('op', '"op" must be get, put or delete');
+  if (rules === undefined) throw invalidArgument('op', '"op" must be get, put, delete or group');
   if (typeof fields.key !== 'string' || !isValidKey(fields.key))
     throw invalidArgument('key', `"key" must be 1 to ${keyValueLimits.keyBytesMax} bytes of UTF-8`);
+  checkFields(fields, rules, 'key');
+  const operation = given as Operation;
+  if (
+    operation.idempotencyKey === undefined &&
+    (operation.sequence ?? operation.ageMs) !== undefined
+  )
+    throw invalidArgument('idempotencyKey', '"sequence" and "ageMs" need "idempotencyKey"');
+  return operation;
+}
+
+export function isGroup(given: unknown): given is Readonly<Record<string, unknown>> {
+  return isObject(given) && given.op === 'group';
+}
+
+/** @throws INVALID_ARGUMENT */
+export function parseGroup(fields: Readonly<Record<string, unknown>>): Group {
+  checkFields(fields, groupRules, 'writes');
+  const { writes } = fields;
+  const { operationsMax } = batchLimits;
+  for (const name of ['rangeVersion', 'idempotencyKey'])
+    if (fields[name] === undefined) throw invalidArgument(name, `a group needs "${name}"`);
+  const isValidList =
+    Array.isArray(writes) &&
+    writes.length > 0 &&
+    writes.length <= operationsMax &&
+    writes.map(parseOperation).every((each) => each.op !== 'get' && !('idempotencyKey' in each));
+  if (isValidList) return fields as object as Group;
+  throw invalidArgument(
+    'writes',
+    `"writes" must be 1 to ${operationsMax} puts and deletes without idempotency keys`,
+  );
+}
+
+/** @param checkedName a field that the caller checks, as it does `op` @throws INVALID_ARGUMENT */
+function checkFields(
+  fields: Readonly<Record<string, unknown>>,
+  rules: ReadonlyMap<string, Rule>,
+  checkedName: string,
+): void {
   for (const name in fields) {
-    if (name === 'op' || name === 'key') continue;
+    if (name === 'op' || name === checkedName) continue;
     const rule = rules.get(name);
     if (rule === undefined) {
       const valid = [...rules.keys()].join(', ');
@@ -66,17 +113,17 @@ export function parseOperation(given: unknown): Operation {
     if (!isValid(rule, fields[name], name))
       throw invalidArgument(name, `"${name}" must be ${expectedText(rule)}`);
   }
-  const operation = given as Operation;
-  if (
-    operation.idempotencyKey === undefined &&
-    (operation.sequence ?? operation.ageMs) !== undefined
-  )
-    throw invalidArgument('idempotencyKey', '"sequence" and "ageMs" need "idempotencyKey"');
-  return operation;
 }
 
-/** The value of a put. @throws INVALID_ARGUMENT, BODY_TOO_LARGE */
-export function parseValue({ value, valueBase64 }: Operation): Uint8Array {
+/** The command of a put or delete. @throws INVALID_ARGUMENT, BODY_TOO_LARGE */
+export function commandOf(operation: Operation): KeyValueCommand {
+  const { op, key, ifIndex } = operation;
+  return op === 'put'
+    ? { operation: 'put', key, value: bytesOf(operation), ifIndex }
+    : { operation: 'delete', key, ifIndex };
+}
+
+function bytesOf({ value, valueBase64 }: Operation): Uint8Array {
   const text = value ?? valueBase64;
   if (text === undefined || (value !== undefined && valueBase64 !== undefined))
     throw invalidArgument('value', 'a put needs either "value" or "valueBase64"');

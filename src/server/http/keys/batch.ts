@@ -14,10 +14,10 @@ import {
 import type { RoutedCommit, Timer } from '../../../index.ts';
 import { type Answer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { systemClock } from '../../../time/system-clock.ts';
-import type { KeyValueCommand } from '../../store/command.ts';
 import { valueField } from '../../watch/events.ts';
 import type { KeyValueService } from '../service.ts';
-import { parseBatch, parseOperation, parseValue } from './batch-operations.ts';
+import { writeGroup } from './batch-groups.ts';
+import { commandOf, isGroup, parseBatch, parseGroup, parseOperation } from './batch-operations.ts';
 import { lookUp, type SharedReads } from './batch-reads.ts';
 import { type KeyState, keyNotFound, versionOf, writeKey } from './calls.ts';
 import { onceOptions } from './idempotency.ts';
@@ -70,31 +70,38 @@ export async function runBatch(service: KeyValueService, context: RouteContext):
  */
 async function run(batch: Batch, given: unknown, at: number): Promise<void> {
   const { service, parts, outcomes } = batch;
+  let partCount = 1;
   try {
     parts.begin();
-    const operation = parseOperation(given);
-    const { op, key } = operation;
-    const done = await (op === 'get'
-      ? lookUp(service, batch.reads, operation)
-      : write(service, operation));
-    batch.partitionIds.add(done.partitionId);
-    outcomes.push('stored' in done ? found(batch, key, done, at) : written(key, done, at));
+    if (isGroup(given)) {
+      const group = parseGroup(given);
+      while (partCount < group.writes.length) {
+        partCount += 1;
+        parts.begin();
+      }
+      const outcome = await writeGroup(service, group);
+      if ('partition' in outcome) batch.partitionIds.add(outcome.partition);
+      outcomes.push({ at, ...outcome });
+    } else {
+      const operation = parseOperation(given);
+      const { op, key } = operation;
+      const done = await (op === 'get'
+        ? lookUp(service, batch.reads, operation)
+        : write(service, operation));
+      batch.partitionIds.add(done.partitionId);
+      outcomes.push('stored' in done ? found(batch, key, done, at) : written(key, done, at));
+    }
   } catch (error) {
     if (isKommanderError(error)) outcomes.push({ at, error: errorFields(error) });
     else batch.bug = { error };
   }
-  parts.end();
+  for (; partCount > 0; partCount--) parts.end();
   batch.runningCount -= 1;
   batch.onEnd?.();
 }
 
 function write({ node, sessionMs }: KeyValueService, operation: Operation): Promise<RoutedCommit> {
-  const { op, key, ifIndex } = operation;
-  const command: KeyValueCommand =
-    op === 'put'
-      ? { operation: 'put', key, value: parseValue(operation), ifIndex }
-      : { operation: 'delete', key, ifIndex };
-  return writeKey(node, command, onceOptions(operation, sessionMs));
+  return writeKey(node, commandOf(operation), onceOptions(operation, sessionMs));
 }
 
 function written(key: string, commit: RoutedCommit, at: number): Outcome {

@@ -32,6 +32,16 @@ export function writeKey(
   return freed.then(() => writeHeldKey(node, command, options));
 }
 
+/** Resolves when the present holders of these keys are done; undefined if there are none. */
+export function whenFree(
+  node: KommanderNode,
+  keys: readonly string[],
+): Promise<unknown> | undefined {
+  const heldKeys = heldKeysByNode.get(node);
+  if (heldKeys === undefined || !keys.some((key) => heldKeys.has(key))) return undefined;
+  return Promise.all(keys.flatMap((key) => heldKeys.get(key) ?? []));
+}
+
 /**
  * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a
  * write of several steps. Correctness does not depend on the hold: other nodes write meanwhile.
@@ -89,7 +99,10 @@ export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions):
 }
 
 /** The version that a write has given its key, or why the state machine has refused it. */
-export function versionOf(key: string, commit: RoutedCommit): number | KommanderError {
+export function versionOf(
+  key: string,
+  commit: Pick<RoutedCommit, 'partitionId' | 'result'>,
+): number | KommanderError {
   const { partitionId } = commit;
   const result = commit.result as KeyValueResult | undefined;
   assert(result?.outcome !== undefined, 'the key-value machine returns a result for every command');

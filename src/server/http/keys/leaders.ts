@@ -10,12 +10,14 @@ import type { AnswerHeaders } from '../../../net/index.ts';
  * Values of `kommander-range`, until the map changes: a copy of the map for each request would cost
  * more than the request.
  */
-const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string> | undefined>();
+const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, KnownRange> | undefined>();
+
+type KnownRange = Omit<LeaderHint, 'leader'>;
 
 export function leaderHeaders(node: KommanderNode, key: string): AnswerHeaders {
   const partitionId = node.partitionOf(key);
   const leader = node.leaderOf(partitionId);
-  const range = rangesOf(node).get(partitionId);
+  const range = rangesOf(node).get(partitionId)?.range;
   return leader === undefined || range === undefined
     ? { 'kommander-node': node.nodeId }
     : { 'kommander-node': node.nodeId, 'kommander-leader': leader, 'kommander-range': range };
@@ -30,24 +32,28 @@ export function leaderHints(
   for (const partitionId of partitionIds) {
     const range = rangesOf(node).get(partitionId);
     const leader = range && node.leaderOf(partitionId);
-    if (range && leader) hints.push({ leader, range });
+    if (range && leader) hints.push({ leader, ...range });
   }
   return hints;
 }
 
 /**
- * The range of each partition as text. The result is the same object for as long as the node has
+ * The range of each partition as text, and its version. The result is the same object for as long as the node has
  * the same map.
  */
-export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, string> {
+export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, KnownRange> {
   const known = rangesByNode.get(node);
   if (known !== undefined) return known;
   if (!rangesByNode.has(node))
     node.on('partitionsChanged', () => rangesByNode.set(node, undefined));
-  const ranges = new Map<PartitionId, string>();
+  const ranges = new Map<PartitionId, KnownRange>();
   rangesByNode.set(node, ranges);
   const { keyRouting, partitions } = node.partitionMap();
-  for (const { partitionId, range } of partitions)
-    if (range) ranges.set(partitionId, `${keyRouting} ${range.fromHash} ${range.endHash}`);
+  for (const { partitionId, range, rangeVersion } of partitions)
+    if (range)
+      ranges.set(partitionId, {
+        range: `${keyRouting} ${range.fromHash} ${range.endHash}`,
+        rangeVersion,
+      });
   return ranges;
 }

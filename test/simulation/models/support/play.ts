@@ -213,7 +213,7 @@ function newClient(stage: Stage, rush: Rush | undefined): ModelClient {
   };
 }
 
-async function answerOf<Value>(work: () => Promise<Value>): Promise<Answer<Value>> {
+export async function answerOf<Value>(work: () => Promise<Value>): Promise<Answer<Value>> {
   try {
     return { kind: 'done', value: await work() };
   } catch (error) {

@@ -40,7 +40,7 @@ interface Command {
 
 /** `id`: the node is not told the key. */
 export const ways = ['route', 'route', 'key', 'id'] as const;
-type Way = (typeof ways)[number];
+export type Way = (typeof ways)[number];
 
 type Run = ModelRun<never>;
 
