@@ -1,7 +1,7 @@
-// A booking service in two versions. Seats are held until they are paid or the hold ends, and every
-// node prints the bookings. Start it three times, with a, b and c; then restart each with version 2.
+// A booking service in two versions. Seats are held until they are paid or the hold ends, and each
+// booking gets a mail. Start a, b and c with a port each; later restart them with version 2.
 //
-//   node examples/booking.ts a 1
+//   npm run build && node examples/booking.ts a 7131 1
 //   curl 127.0.0.1:7131/book -d '{ "show": "hamlet", "id": "b1", "seats": 2 }'
 
 import { createServer } from 'node:http';
@@ -10,15 +10,11 @@ import { command, defineMachine, isKommanderError, openNode, query } from 'komma
 import * as v from 'valibot';
 
 const Ticket = v.object({ show: v.string(), id: v.string() });
-const Booking = v.object({
-  ...Ticket.entries,
-  seats: v.pipe(v.number(), v.integer(), v.minValue(1)),
-  holdMs: v.optional(v.pipe(v.number(), v.maxValue(900_000)), 900_000),
-});
+const Count = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
+const Booking = v.object({ ...Ticket.entries, seats: Count, holdMs: v.optional(Count, 900_000) });
 const key = ({ show }: { show: string }) => show;
 
-/** The bookings of one show, by id. */
-type Show = Map<string, { seats: number; isPaid: boolean }>;
+type Show = Map<string, { seats: number; isPaid: boolean }>; // by the id of the booking
 const freeIn = (show?: Show) => [...(show?.values() ?? [])].reduce((n, b) => n - b.seats, 100);
 
 const first = defineMachine({
@@ -41,21 +37,21 @@ const first = defineMachine({
       context.cancelTimer(id);
       return Object.assign(booking, { isPaid: true });
     }),
-    expire: command({ input: Ticket, key }, ({ shows }, { show, id }) =>
-      shows.get(show)?.delete(id),
-    ),
+    expire: command({ input: Ticket, key }, ({ shows }, t) => shows.get(t.show)?.delete(t.id)),
   },
   queries: {
-    free: query({ input: v.string(), key: String }, (s, show) => freeIn(s.shows.get(show))),
+    free: query({ input: v.string(), key: String }, ({ shows }, show) => freeIn(shows.get(show))),
   },
 });
 
 const second = defineMachine({
-  ...first.definition,
   version: 2,
   previous: first,
   initial: () => ({ shows: new Map<string, Show>(), refunded: new Map<string, number>() }),
   migrate: (state) => ({ ...state, refunded: new Map() }),
+  keyed: true,
+  events: first.events,
+  queries: first.queries,
   commands: {
     ...first.commands,
     refund: command({ input: Ticket, key }, ({ shows, refunded }, { show, id }, context) => {
@@ -67,30 +63,32 @@ const second = defineMachine({
   },
 });
 
-const [nodeId = 'a', version = '2'] = process.argv.slice(2);
+const [nodeId = 'a', port = '7131', version = '2'] = process.argv.slice(2);
 const shows = version === '1' ? first : second;
 const members = { a: '127.0.0.1:8131', b: '127.0.0.1:8132', c: '127.0.0.1:8133' };
-const urls = { a: 'http://127.0.0.1:7131', b: 'http://127.0.0.1:7132', c: 'http://127.0.0.1:7133' };
-const node = await openNode({
-  data: `.kommander/booking/${nodeId}`,
-  nodeId,
-  members,
-  machines: { shows },
-});
+const data = `.kommander/booking/${nodeId}`;
+const node = await openNode({ data, nodeId, members, machines: { shows } });
+process.once('SIGTERM', () => void node.close().then(() => process.exit()));
 
 const { expire: _forTimersOnly, ...service } = node.service(shows);
 const operator = { status: () => node.status(), split: () => node.splitPartition(shows) };
 const routes = new Map(Object.entries({ ...service, ...operator }));
-
+const statuses: Record<string, number> = { INVALID_ARGUMENT: 400, COMMAND_REFUSED: 409 };
 createServer(async (request, response) => {
   try {
     const route = routes.get(request.url?.slice(1) ?? '');
     if (route === undefined) response.writeHead(404).end();
     else response.end(JSON.stringify(await route((await json(request)) as never)));
   } catch (error) {
-    const code = isKommanderError(error) ? error.code : 'INVALID_ARGUMENT';
-    const status = code === 'COMMAND_REFUSED' ? 409 : code === 'INVALID_ARGUMENT' ? 400 : 503;
-    response.writeHead(status).end(JSON.stringify({ code, message: String(error) }));
+    response.writeHead(isKommanderError(error) ? (statuses[error.code] ?? 503) : 400);
+    response.end(JSON.stringify(isKommanderError(error) ? error : { message: 'send JSON' }));
   }
-}).listen(Number(new URL(urls[nodeId as 'a']).port), '127.0.0.1');
-process.once('SIGTERM', () => void node.close().then(() => process.exit()));
+}).listen(Number(port), '127.0.0.1');
+
+// The nodes share the events. One that a failed node has not finished goes to another.
+const bookings = node.subscribe(shows, { consumer: 'mails', leaseMs: 3_000, timeoutMs: 2 ** 30 });
+try {
+  for await (const { event } of bookings) console.log(`mail for ${event.data.id}`);
+} catch (error) {
+  if (!isKommanderError(error, 'NODE_CLOSED')) throw error;
+}
