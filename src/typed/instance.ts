@@ -3,6 +3,7 @@
 import type { Observer } from '../ports/observer.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { Outcomes } from './commands/recent-outcomes.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
 export interface ApplyBug {
@@ -18,6 +19,8 @@ export interface Instance<State> {
   readonly state: State;
   /** Set while there is no state. If the restore fails, the rejected promise stays. */
   restoring?: Promise<void> | undefined;
+  /** What came of the commands since the start or the last restore. */
+  outcomes: Outcomes;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

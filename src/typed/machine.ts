@@ -6,6 +6,7 @@ import type { Agenda } from '../ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import { passes } from './commands/commands.ts';
 import { outcomeCodec } from './commands/outcome.ts';
+import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
 import type { MachineDefinition } from './definition.ts';
 import type { Instance } from './instance.ts';
 import { MemoryStore } from './memory/memory-store.ts';
@@ -106,6 +107,7 @@ function stateMachineOf(
   const { queries, check, accepts, frees, resultCodec } = newest.definition;
   const instance: Instance<object> = {
     machine,
+    outcomes: noOutcomes(),
     get state() {
       return store.state;
     },
@@ -119,9 +121,15 @@ function stateMachineOf(
     get state() {
       return store.state;
     },
-    apply: (entries) => store.applying(entries, (entry) => applyEntry(replica, entry)),
+    apply: (entries) =>
+      store.applying(entries, (entry) => {
+        const outcome = applyEntry(replica, entry);
+        noteOutcome(instance.outcomes, entry.index, outcome);
+        return outcome;
+      }),
     resultCodec: outcomeCodec(resultCodec ?? dataCodec),
     restore(data) {
+      instance.outcomes = noOutcomes();
       instance.restoring = (async () => {
         await store.methods.restore(data);
         instance.restoring = undefined;

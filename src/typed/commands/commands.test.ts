@@ -11,6 +11,7 @@ import { dataCodec } from '../table/data-codec.ts';
 import { outcomeOf, passes } from './commands.ts';
 import { causeSizeMax } from './kept-cause.ts';
 import { Failure, outcomeCodec } from './outcome.ts';
+import { noOutcomes } from './recent-outcomes.ts';
 import { messageLengthMax } from './thrown.ts';
 
 const codec = outcomeCodec(dataCodec);
@@ -37,7 +38,7 @@ function run(apply: () => unknown, decode = (): unknown => 0) {
   const bugs: ApplyBug[] = [];
   const outcome = outcomeOf(
     { definition: { apply }, decode },
-    { machine: {}, state: {}, onBug: (bug) => bugs.push(bug) },
+    { machine: {}, outcomes: noOutcomes(), state: {}, onBug: (bug) => bugs.push(bug) },
     { ...entry, type: 'command', data: new Uint8Array() },
   );
   const bytes = codec.encode(outcome);

@@ -2,6 +2,7 @@
 
 import { types } from 'node:util';
 import { watch } from '../../base/thenables.ts';
+import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { jsonCodec } from '../data/json-codec.ts';
 import { consumersOf } from '../events/consumers.ts';
 import { pageOf } from '../events/pages.ts';
@@ -25,6 +26,7 @@ const ownQueries = new Map<string, OwnQuery>([
     '_state',
     ({ store }, input, run) => [pageOf(store, input), run((input as { call: Call }).call)],
   ],
+  ['_outcomes', ({ instance }, from) => outcomesFrom(instance.outcomes, Number(from))],
   ['_consumers', ({ store }) => consumersOf(store)],
 ]);
 

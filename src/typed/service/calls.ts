@@ -100,6 +100,16 @@ export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
     : { name, input };
 }
 
+/** Whether an entry is the library's own step of a consumer, which has no key. */
+export function isConsumerStep({ type, data }: ProposalInput): boolean {
+  try {
+    return type === callType && decodeCall(data).name === consumerCall;
+  } catch {
+    // A machine of bytes may use the same type.
+    return false;
+  }
+}
+
 /** Whether an entry adds no data. Throws if it is not a command. */
 export function isFreeing(versions: Versions, entry: ProposalInput): boolean {
   const { commands, definition, isPlain } = versions.newest;

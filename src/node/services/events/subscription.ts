@@ -298,13 +298,17 @@ function* pageItems({ access, cursor }: Subscription, page: ReadPage): Generator
   };
   for (const [at, record] of records.entries()) {
     const { key, position } = record;
-    const hash = access.keys.hashOf(key);
+    const keyHash = access.keys.hashOf(key);
+    // A command that was written to a partition by its number may have a key of another.
+    const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
     const isNew = position > spanAt(positions, hash).value;
     // Records from both sides of a merge may share a position, but never a hash too.
     const isShared = records[at + 1]?.position === position;
     pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
-    if (!isNew || hash < range.fromHash || hash >= range.endHash) continue;
-    const id = [spanAt(origins, hash).value, hash, position].map((it) => it.toString(36)).join('-');
+    if (!isNew) continue;
+    const id = [spanAt(origins, hash).value, keyHash, position]
+      .map((it) => it.toString(36))
+      .join('-');
     yield { ...contentOf(record, id), cursor: formatCursor(cursor) };
   }
   pass(range, page.through);

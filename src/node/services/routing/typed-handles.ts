@@ -29,6 +29,7 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
+import { outcomeFinder } from '../events/outcomes.ts';
 import type { MachineKeys } from './machine-keys.ts';
 
 /**
@@ -78,10 +79,14 @@ export function typedPartition<State, Command, Result, Queries>(
     read: (reader, options) => node.read(partitionId, options).then(() => reader(partitionId)),
     query: (request, options) => node.query(partitionId, request, options),
   });
+  const instance = owner.isMerged(partitionId)
+    ? undefined
+    : instanceOf(owner.machineOf(partitionId));
   return {
     ...calls,
     partitionId,
     async *entries(options) {
+      const outcomeAt = outcomeFinder({ node, partitionId, instance, signal: options?.signal });
       for await (const { type, data, ...place } of node.entries(partitionId, options)) {
         let command: Command;
         try {
@@ -90,7 +95,7 @@ export function typedPartition<State, Command, Result, Queries>(
           // The machine has passed over this entry too.
           continue;
         }
-        yield { ...place, command };
+        yield { ...place, command, outcome: await outcomeAt(place.index) };
       }
     },
     tickets: (options) => node.tickets(partitionId, options),

@@ -31,6 +31,11 @@ export interface TypedTicket<Result> extends Omit<TypedCommit<unknown>, 'result'
 /** A committed command with its position in the log. */
 export interface TypedEntry<Command> extends CommandEntry {
   readonly command: Command;
+  /**
+   * `refused` if the command has thrown or was refused. Replicas remember this only for the latest
+   * commands that they have applied themselves; of others it is `unknown`.
+   */
+  readonly outcome: 'applied' | 'refused' | 'unknown';
 }
 
 type AtOnceOptions = Omit<WriteOptions, 'autoCommit' | 'ticketMs'> & { readonly autoCommit?: true };
@@ -103,7 +108,7 @@ export interface TypedRoute<State, Command, Result, Queries = unknown>
 /** A typed handle for one partition. */
 export interface TypedPartition<State, Command, Result, Queries = unknown>
   extends TypedCalls<State, Command, Result, Queries, never> {
-  /** The commands that `apply` gets, even if it throws. Other entries are left out. */
+  /** The commands that `apply` gets, and what came of each. Other entries are left out. */
   entries(options?: FeedOptions): AsyncGenerator<TypedEntry<Command>, void>;
   /** The open tickets, oldest first. */
   tickets(options?: WaitOptions): Promise<readonly OpenTicket[]>;

@@ -12,6 +12,7 @@ import type {
   SnapshotData,
   StateMachine,
 } from '../../../ports/state-machine.ts';
+import { isConsumerStep } from '../../../typed/service/calls.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../records/applied-order.ts';
 import type { Counts, Tally } from '../records/ranges.ts';
@@ -60,7 +61,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
     apply(entries) {
       for (const entry of entries) {
         // A step of a service concerns all keys of its partition.
-        if (entry.type === serviceStepType) continue;
+        if (entry.type === serviceStepType || isConsumerStep(entry)) continue;
         const hash = play
           ? hashOfKey(play.keyOf(entry), ranges.map.keyRouting)
           : must(ranges.hashes.get(contentOf(entry.type, entry.data)), 'a client wrote it');

@@ -1,0 +1,49 @@
+// Finds out what came of the commands in the feed of a typed handle: from this node's replica, or
+// else from the leader's.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { noOutcomes, type Outcomes, wasRefused } from '../../../typed/commands/recent-outcomes.ts';
+import type { Instance } from '../../../typed/instance.ts';
+import type { Answer } from '../../../typed/service/answering.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import type { KommanderNode, TypedEntry } from '../../shared/index.ts';
+
+/** Log indexes for which a feed does not ask again, after a question has failed. */
+const skippedCount = 256;
+
+interface Source {
+  readonly node: KommanderNode;
+  readonly partitionId: PartitionId;
+  readonly instance: Instance<unknown> | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** The function is called with ascending indexes. */
+export function outcomeFinder(
+  source: Source,
+): (index: LogIndex) => Promise<TypedEntry<unknown>['outcome']> {
+  let told = noOutcomes();
+  return async (index) => {
+    let isRefused = source.instance && wasRefused(source.instance.outcomes, index);
+    if (isRefused === undefined && index >= told.endIndex) told = await asked(source, index);
+    isRefused ??= wasRefused(told, index);
+    if (isRefused === undefined) return 'unknown';
+    return isRefused ? 'refused' : 'applied';
+  };
+}
+
+async function asked({ node, partitionId, signal }: Source, index: LogIndex): Promise<Outcomes> {
+  const call = { name: '_outcomes', key: '', firstVersion: 1, lastVersion: 1, inputs: [index] };
+  try {
+    const options = { consistency: 'local', ...(signal && { signal }) } as const;
+    const { answer } = await node.query(partitionId, encodeRequest(call, 0), options);
+    return (dataCodec.decode(answer) as Answer)[1] as Outcomes;
+  } catch (error) {
+    // The machine may have no queries, and the leader may run an earlier release.
+    if (!isKommanderError(error) || signal?.aborted) throw error;
+    return { fromIndex: index + skippedCount, endIndex: index + skippedCount, refused: [] };
+  }
+}

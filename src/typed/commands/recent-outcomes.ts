@@ -1,0 +1,45 @@
+// Which of the latest commands a replica has refused, for the feeds of typed handles. The list is
+// beside the replicated state, so it serves machines whose snapshots cannot change. A restart or a
+// snapshot begins it anew.
+
+import { countBefore } from '../../base/binary-search.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { Failure } from './outcome.ts';
+
+/** A replica knows the outcomes back to at least this many refusals. */
+export const refusedCountMin = 8_192;
+
+/** Of the commands at `fromIndex … endIndex - 1`, exactly those in `refused` were refused. */
+export interface Outcomes {
+  fromIndex: LogIndex;
+  endIndex: LogIndex;
+  /** Ascending. */
+  readonly refused: LogIndex[];
+}
+
+export function noOutcomes(): Outcomes {
+  return { fromIndex: 0, endIndex: 0, refused: [] };
+}
+
+export function noteOutcome(outcomes: Outcomes, index: LogIndex, outcome: unknown): void {
+  const { refused } = outcomes;
+  if (outcomes.endIndex === 0) outcomes.fromIndex = index;
+  outcomes.endIndex = index + 1;
+  // A command whose result cannot be kept has taken effect.
+  if (!(outcome instanceof Failure) || Reflect.get(outcome.error.details, 'bug') === 'result')
+    return;
+  if (refused.push(index) < 2 * refusedCountMin) return;
+  outcomes.fromIndex = (refused.splice(0, refusedCountMin).at(-1) as LogIndex) + 1;
+}
+
+/** Undefined if the list does not reach the index. */
+export function wasRefused(outcomes: Outcomes, index: LogIndex): boolean | undefined {
+  const { fromIndex, endIndex, refused } = outcomes;
+  if (index < fromIndex || index >= endIndex) return undefined;
+  return refused[countBefore(refused, (each) => each < index)] === index;
+}
+
+export function outcomesFrom({ fromIndex, endIndex, refused }: Outcomes, from: LogIndex): Outcomes {
+  const rest = refused.slice(countBefore(refused, (each) => each < from));
+  return { fromIndex: Math.max(fromIndex, from), endIndex, refused: rest };
+}
