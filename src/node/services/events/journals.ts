@@ -8,12 +8,11 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type ConsumerStep, consumerCall } from '../../../typed/events/consumers.ts';
-import { versionFailure } from '../../../typed/service/applying.ts';
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
 import type { ReadOptions, WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import { ask, type ServiceAccess } from '../routing/service-handles.ts';
+import { ask, type ServiceAccess, versionAt } from '../routing/service-handles.ts';
 
 export const retryPauseMs = 100;
 
@@ -98,10 +97,10 @@ export class Journals {
   async #checkVersion({ fromHash }: MachineRange, limits: WaitOptions): Promise<void> {
     const { access } = this;
     const route = access.keys.routeAt(fromHash);
-    if (!access.versions.oldest.isPlain || access.switched.has(route.partitionId)) return;
-    const { partitionId, answer } = await ask(access, route, this.#callOf('_version'), limits);
-    if (answer[0] === 1)
-      throw versionFailure({ command: 'subscribe', partitionId, version: 1 }).toError(false);
+    if (!access.versions.oldest.isPlain || (access.reached.get(route.partitionId) ?? 0) > 1) return;
+    const found = await versionAt(access, route, limits);
+    if (found.version === 1)
+      await access.owner.awaitSwitch({ ...found, command: 'subscribe' }, limits);
   }
 
   #callOf(name: string, input?: unknown): Call {

@@ -291,7 +291,8 @@ async function callAt(
   return { name, key, firstVersion: version, lastVersion: newest.number, inputs };
 }
 
-async function versionAt(
+/** Asks the partition at the end of a route for its version, which is 0 until it has one. */
+export async function versionAt(
   access: ServiceAccess,
   route: Route,
   { timeoutMs, signal }: CallOptions,
