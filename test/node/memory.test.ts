@@ -209,6 +209,29 @@ test('a burst of writes is refused before it has filled the heap', async () => {
   assert.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 10);
 });
 
+test('a burst of writes measures a heap with much room less often than one with little', async () => {
+  await using cluster = await opened();
+  const readCountOf = async (reading: Partial<MemoryReading>): Promise<number> => {
+    let count = 0;
+    await cluster.set('a', {
+      ...reading,
+      get residentBytes() {
+        count += 1;
+        return 0;
+      },
+    });
+    count = 0;
+    const data = new Uint8Array(65_536);
+    const writes = Array.from({ length: 64 }, () => cluster.node('a').replicate(1, 'clear', data));
+    const burstCount = count;
+    await cluster.drive(Promise.all(writes));
+    return burstCount;
+  };
+  const large = { heapLimitBytes: 4_096 * mib, residentLimitBytes: 8_192 * mib };
+  assert.equal(await readCountOf(large), 1);
+  assert.equal(await readCountOf({ ...large, heapLimitBytes: 200 * mib }), 16);
+});
+
 test('memoryGuard: false refuses nothing, but still warns, and keeps a quota', async () => {
   await using cluster = await opened({ memoryGuard: false, quotaBytes: 1_000 });
   await cluster.set('c', { heapBytes: 99 * mib });

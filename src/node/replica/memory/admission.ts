@@ -8,7 +8,7 @@ import { sizeText } from '../../../base/wording.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { MemoryLimit } from '../../shared/index.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
 import { typeText } from '../../shared/index.ts';
 import type { Write } from '../proposals/write.ts';
 import type { Replicas } from '../state/context.ts';
@@ -20,9 +20,11 @@ import { holdsState } from './state-sizes.ts';
 
 /**
  * A burst of writes may fill a small heap between two ticks, so memory is also measured after this
- * many bytes.
+ * many bytes, or after `roomShare` of the room that was left, if that is more. A measurement costs
+ * as much as a hundred small writes.
  */
 const measureAfterBytes = 262_144;
+const roomShare = 1 / 1_024;
 /** The bytes that an entry is taken to need besides its data. */
 const entryBytes = 128;
 /** Bytes of heap that a byte of a waiting write is expected to take once it is applied. */
@@ -38,11 +40,19 @@ const limitTexts: Readonly<Record<MemoryLimit, string>> = {
 export function checkRoom(replicas: Replicas, partition: Partition, write: Write): void {
   const { memory } = replicas;
   for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
-  if (memory.admittedBytes >= measureAfterBytes) measureMemory(replicas);
+  const { admittedBytes, status } = memory;
+  if (admittedBytes >= measureAfterBytes && admittedBytes >= roomShare * roomBytesOf(status))
+    measureMemory(replicas);
   if (write.isFreeing) return;
   const refusal = refusalOf(replicas, partition);
   if (refusal === undefined || isRepeated(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
+}
+
+/** What is left below the lowest limit. */
+function roomBytesOf({ process, quotaBytes = Infinity, fullness }: MemoryStatus): number {
+  if (process === undefined) return 0;
+  return (1 - fullness) * Math.min(process.heapLimitBytes, process.residentLimitBytes, quotaBytes);
 }
 
 /**
