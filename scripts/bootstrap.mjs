@@ -61,7 +61,7 @@ export function build() {
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {
   removeOrphans();
-  const projects = ['src/server', 'src/dashboard', 'src/testing'];
+  const projects = ['src/server', 'src/dashboard', 'src/sqlite', 'src/testing'];
   quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...projects]);
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });

@@ -65,6 +65,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   transport: ['base', 'raft/types', 'ports', 'net/index'],
   discovery: ['base', 'ports'],
   typed: ['base', 'raft/types', 'ports', 'time'],
+  sqlite: ['base', 'raft/types', 'ports', 'time', 'typed', 'wal/directory/node-sqlite'],
   node: ['base', 'raft', 'cluster', 'ports', 'time', 'typed'],
   worker: ['base', 'typed', 'raft/types', 'cluster', 'ports', 'time', 'node'],
   start: ['base', 'ports', 'time', 'wal', 'transport', 'discovery', 'node', 'worker'],

@@ -4,6 +4,7 @@
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Host } from './host.ts';
+import { closeStores } from './own-stores.ts';
 import { endPauses, failCalls } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
@@ -81,6 +82,7 @@ async function closeAdapters(host: Host): Promise<void> {
     closeOf(host.discovery),
     closeOf(host.peers.transport),
     closeStore(host),
+    within(host, closeStores(host.settings.storeHome)),
   ]);
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
 }

@@ -9,6 +9,7 @@ import type { ApplyBug } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
 import { systemMachine } from './control/index.ts';
 import type { Host } from './host.ts';
+import { isTemporary } from './own-stores.ts';
 import { checkCopyFits, missingMethods, spaceHere } from './replica/index.ts';
 import { noteBug } from './services/index.ts';
 import type { NodeSettings } from './shared/index.ts';
@@ -93,6 +94,10 @@ export function applicationMachine(
     checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
+  if (machine !== undefined && typed?.store !== undefined) {
+    Object.assign(typed, { home: settings.storeHome, partitionId });
+    if (isTemporary(settings.storeHome)) Reflect.deleteProperty(machine, 'appliedIndex');
+  }
   return machine;
 }
 

@@ -9,7 +9,7 @@ import { buildHost, randomOf } from './building.ts';
 import { nodeCalls } from './calls.ts';
 import { checkJoinOption, firstStateOf } from './control/index.ts';
 import type { Host } from './host.ts';
-import { checkOwnStores } from './own-stores.ts';
+import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
 import type { CoreTrace } from './replica/index.ts';
@@ -68,6 +68,8 @@ export async function openHost(
     }
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
+    noteLogIds(host);
+    opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(host);
     for (const damage of damages) stopReplica(host.replicas, ...damage);
     await restoreAll(host.replicas);

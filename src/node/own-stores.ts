@@ -1,20 +1,21 @@
 // A state machine may keep a store of its own, which a restore or recovery cannot see. If such a
 // store is ahead of the new log, it has applied entries that the cluster has lost, so the node
-// refuses to start with it.
+// refuses to start with it. The stores of services also know which log they belong to, and the node
+// closes them.
 
-import { KommanderError } from '../base/errors.ts';
+import { invalidOption, KommanderError } from '../base/errors.ts';
+import type { StoreHome } from '../typed/instance.ts';
 import type { Host } from './host.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { partitionOf } from './replica/index.ts';
-import { recoveredFrom, storedIndex } from './shared/index.ts';
+import { recoveredFrom, replacedNonces, storedIndex } from './shared/index.ts';
 
 /** @throws APPLY_FAILED */
 export function checkOwnStores(host: Host): void {
   if (host.cluster.genesis.origin === undefined) return;
   // A node that has lost its log since the restore may keep its stores, because the cluster has
   // their entries.
-  const isFirst = ownReplicaId(host.peers) <= host.cluster.genesis.record.members.length;
-  if (!isFirst || partitionOf(host.replicas, 0).raft.currentTerm === 0) return;
+  if (!isFirstMember(host) || partitionOf(host.replicas, 0).raft.currentTerm === 0) return;
   for (const {
     id: partitionId,
     applying,
@@ -35,4 +36,35 @@ export function checkOwnStores(host: Host): void {
       { code: 'APPLY_FAILED', details: { partitionId, index } },
     );
   }
+}
+
+/**
+ * The nonce of a data directory identifies its log. A recovery may give a member another's store.
+ */
+export function noteLogIds(host: Host): void {
+  const { genesis } = host.cluster;
+  const own = genesis.admissions.get(host.settings.nodeId)?.nonce ?? '';
+  host.settings.storeHome.logIds.push(own, ...(isFirstMember(host) ? replacedNonces(genesis) : []));
+}
+
+/**
+ * Whether the stores of services end with the node, so that checkpoints must take snapshots.
+ * @throws INVALID_OPTION
+ */
+export function isTemporary({ directory, isLogDurable, isRealTime }: StoreHome): boolean {
+  if (directory !== undefined) return false;
+  if (!isLogDurable || !isRealTime) return true;
+  throw invalidOption(
+    'stateDirectory',
+    'is missing: a state in SQLite needs a directory beside a durable log. Give one, or use the option data',
+  );
+}
+
+/** It ignores errors: the log has every entry that a store has not made durable. */
+export async function closeStores({ stores }: StoreHome): Promise<void> {
+  await Promise.allSettled([...stores].map((store) => store.close()));
+}
+
+function isFirstMember({ peers, cluster }: Host): boolean {
+  return ownReplicaId(peers) <= cluster.genesis.record.members.length;
 }

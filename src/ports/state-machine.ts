@@ -108,15 +108,18 @@ export interface StateMachine {
    * For splits and merges: deletes the keys in `range`, then adds those of `data`, a snapshot of
    * another partition. Other keys stay. After a restart it may be called again with the same
    * arguments. In a store of the machine's own, its effects must become durable in order with those
-   * of entries, and it does not change `appliedIndex`.
+   * of entries, and it need not change `appliedIndex`.
    *
    * @param sourceIndex with `data`: above the index of every entry of that partition, and the same
    *   on all replicas
+   * @param index the entry of the split or merge. A store may make it its `appliedIndex` in the
+   *   same transaction; then the call is not repeated
    */
   restoreRange?(
     range: KeyRange,
     data: SnapshotData | undefined,
     sourceIndex?: LogIndex,
+    index?: LogIndex,
   ): void | Promise<void>;
   /**
    * Shortens the pause of splits and merges: takes the keys in `range` from `source`, the machine
@@ -139,8 +142,16 @@ export interface StateMachine {
    * of later ones. That index must not be lower than any returned before. While `restore` runs, and
    * after it was interrupted, the returned index must be that of the state which is really stored,
    * or 0.
+   *
+   * @param settledIndex for `recallsResults`: the results up to this entry are no longer needed
    */
-  appliedIndex?(): LogIndex | Promise<LogIndex>;
+  appliedIndex?(settledIndex?: LogIndex): LogIndex | Promise<LogIndex>;
+  /**
+   * Set this flag if the machine's own store also keeps the results of entries. After a restart,
+   * `apply` then gets entries up to `appliedIndex` again if a retry may ask for their results. It
+   * must return those results, and change nothing.
+   */
+  readonly recallsResults?: boolean;
   /**
    * Whether a client may write this over the network; `replicate` does not call this method. The
    * data is untrusted, and an entry that makes `apply` throw stops every replica. So return `true`

@@ -34,6 +34,9 @@ export async function withDefaults(given: StartOptions): Promise<NodeOptions> {
     transport: await transportOf(given, place.listen),
     wal: options.wal ?? (await import('../wal/durable.ts')).durableWal({ path, logger }),
     evidenceDirectory: options.evidenceDirectory ?? join(path, 'evidence'),
+    ...(options.wal?.durable !== false && {
+      stateDirectory: options.stateDirectory ?? join(path, 'state'),
+    }),
   };
 }
 

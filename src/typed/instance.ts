@@ -1,5 +1,6 @@
 // One replica of a typed machine: its state, and the callbacks by which it reports to its node.
 
+import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -27,4 +28,30 @@ export interface Instance<State> {
   checkHeap?: (imminentBytes: number) => void;
   /** Lets the node log and count each bug. */
   onBug?: (bug: ApplyBug) => void;
+  /** Set by a store that keeps the state in files. The node then sets the next two. */
+  store?: OwnStore;
+  home?: StoreHome;
+  partitionId?: PartitionId;
+}
+
+/** A store with files, which its node closes. */
+export interface OwnStore {
+  close(): Promise<void>;
+}
+
+/** What one node gives the stores that keep states in files. */
+export interface StoreHome {
+  /** Without a directory, the stores are temporary. */
+  readonly directory: string | undefined;
+  readonly isLogDurable: boolean;
+  readonly clock: Clock;
+  /** False under the clock of a test, where work in other threads would not be deterministic. */
+  readonly isRealTime: boolean;
+  /**
+   * The id of the node's log, and then those of the logs that it continues since a recovery. They
+   * are known before a store gets an entry, and no file is opened until then.
+   */
+  readonly logIds: string[];
+  /** The stores that may have open files. */
+  readonly stores: Set<OwnStore>;
 }

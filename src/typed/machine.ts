@@ -62,6 +62,7 @@ export function defineMachine(definition: object): object {
   checkDefinition(definition);
   const { commands, queries, events } = definition;
   const versions = versionsOf(definition);
+  storageOf(definition)?.check(versions);
   const create = (): StateMachine => stateMachineOf(machine, versions);
   const encodeShared = (command: unknown): ProposalInput => {
     try {

@@ -162,6 +162,7 @@ export interface MachineHandlers {
     range: SentRange,
     data?: SentState,
     sourceIndex?: LogIndex,
+    index?: LogIndex,
   ): Promise<void>;
   copyRange(
     id: PartitionId,
@@ -169,7 +170,9 @@ export interface MachineHandlers {
     sourceId: PartitionId,
     sourceIndex?: LogIndex,
   ): Promise<void>;
-  appliedIndex(id: PartitionId): Promise<LogIndex>;
+  /** Tells `StoreHome.logIds`, before any machine is used. */
+  noteLogIds(logIds: readonly string[]): void;
+  appliedIndex(id: PartitionId, settledIndex?: LogIndex): Promise<LogIndex>;
   /** @throws NOT_OFFERED, REQUEST_REFUSED */
   accepts(id: PartitionId, type: string, data: Uint8Array): void;
   query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;

@@ -135,6 +135,7 @@ export {
   newGenesis,
   readGenesis,
   recoveredFrom,
+  replacedNonces,
   replicaIdsOf,
   storedMap,
   storedRoster,

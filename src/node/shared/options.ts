@@ -1,6 +1,7 @@
 // The table of a node's options, the rules that join several of them, and the settings that result.
 // `api/options.ts` says what each option means.
 
+import { resolve } from 'node:path';
 import { nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { memberCountMax, servedRows } from '../../base/node-limits.ts';
@@ -24,6 +25,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import { priorityMax } from '../../raft/state.ts';
 import { drawSeed } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import type { StoreHome } from '../../typed/instance.ts';
 import { guardedClock } from './adapters.ts';
 import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
@@ -52,6 +54,7 @@ type CheckedOptions = WithDefaults<
   | 'machines'
   | 'holdVersions'
   | 'evidenceDirectory'
+  | 'stateDirectory'
   | 'memoryGauge'
 >;
 
@@ -72,6 +75,7 @@ export interface NodeSettings
   readonly requiresPartitions: boolean;
   /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
   readonly electionMs: number;
+  readonly storeHome: StoreHome;
 }
 
 const kib = 1_024;
@@ -139,6 +143,7 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
     deriveDefault: () => ({}),
   },
   evidenceDirectory: aPath('the path of a directory'),
+  stateDirectory: aPath('the path of a directory'),
   tickMs: servedRows.tickMs,
   heartbeatTicks: { min: 1, max: 1_000, byDefault: 1 },
   electionTicks: servedRows.electionTicks,
@@ -193,13 +198,7 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
 /** @throws INVALID_OPTION naming the option */
 export function checkOptions(options: NodeOptions): NodeSettings {
   if (!isObject(options)) throw invalidOption('nodeId', 'is missing: pass an object of options');
-  const {
-    wal: _,
-    transport: __,
-    discovery,
-    worker,
-    ...checked
-  } = settingsOf(nodeOptionTable, options);
+  const { wal, transport: _, discovery, worker, ...checked } = settingsOf(nodeOptionTable, options);
   const { nodeId, bootstrapExpect } = checked;
   const join = joinEndpointsOf(options, bootstrapExpect);
   if (worker) throw invalidOption('worker', 'works only with openNode, not in a simulation');
@@ -215,6 +214,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
   const machines = new Map(
     Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1)),
   );
+  const clock = guardedClock(checked.clock, logger);
   return {
     ...checked,
     members,
@@ -223,7 +223,16 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     machines,
     holdVersions: heldVersions({ ...checked, machines }, checked.holdVersions),
     labels: checked.labels.toSorted(),
-    clock: guardedClock(checked.clock, logger),
+    clock,
+    storeHome: {
+      // The process may change its working directory later.
+      directory: checked.stateDirectory && resolve(checked.stateDirectory),
+      isLogDurable: wal.durable,
+      clock,
+      isRealTime: checked.clock.keepAlive !== undefined,
+      logIds: [],
+      stores: new Set(),
+    },
     logger,
     electionMs: checked.tickMs * checked.electionTicks,
     requiresPartitions: options.partitions !== undefined && bootstrapExpect === 0,

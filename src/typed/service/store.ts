@@ -58,7 +58,7 @@ export type StoreMethods = Omit<
   Required<Pick<StateMachine, 'restore'>>;
 
 /** The time and the random numbers that a command or a migration may use. */
-export type Sources = Pick<CommandContext, 'timeMs' | 'random'>;
+export type Sources = Pick<CommandContext, 'key' | 'timeMs' | 'random'>;
 
 export interface ServiceStore {
   /** What commands and queries get. Before the first version, it is the newest `initial` state. */
@@ -73,7 +73,7 @@ export interface ServiceStore {
   applying(
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,
-  ): unknown[];
+  ): unknown[] | Promise<unknown[]>;
   /** Runs the application's code for one command, during `applying`. */
   running<Result>(sources: Sources, run: () => Result): Result;
   /** Runs the application's code for one query. */
@@ -95,6 +95,8 @@ export interface Storage {
   /** Equal for the storages that can follow each other in the versions of one machine. */
   readonly kind: string;
   readonly canSplit: boolean;
+  /** Called when the newest version is defined. @throws INVALID_OPTION */
+  check(versions: Versions): void;
   /** A node completes `instance` after this call, and before it uses the store. */
   open(versions: Versions, instance: Instance<object>): ServiceStore;
 }

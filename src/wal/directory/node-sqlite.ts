@@ -38,22 +38,43 @@ export function sqliteCodeOf(cause: unknown): number | undefined {
   return typeof errcode === 'number' ? errcode : codesOfTexts.get(cause.message);
 }
 
+/** As `importSqlite`, for callers that cannot wait. @throws MISSING_DEPENDENCY */
+export function loadSqlite(): Sqlite {
+  const restore = silenceWarning();
+  try {
+    const sqlite = process.getBuiltinModule('node:sqlite') as Sqlite | undefined;
+    if (sqlite === undefined) throw missing(undefined);
+    return sqlite;
+  } finally {
+    restore();
+  }
+}
+
 async function load(): Promise<Sqlite> {
-  const warn = process.emitWarning.bind(process);
-  const quiet = (warning: string | Error, ...rest: unknown[]): void => {
-    if (String(warning).includes('SQLite is an experimental feature')) return;
-    Reflect.apply(warn, process, [warning, ...rest]);
-  };
-  process.emitWarning = quiet;
+  const restore = silenceWarning();
   try {
     return await import('node:sqlite');
   } catch (cause) {
-    throw new KommanderError(
-      `this Node.js (${process.version}) has no SQLite, which the segment and the SQLite log store need, for their lock at ` +
-        'least: use Node.js 22.18 or newer (not 23 or 25), without --no-experimental-sqlite',
-      { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
-    );
+    throw missing(cause);
   } finally {
-    process.emitWarning = warn;
+    restore();
   }
+}
+
+/** @returns the function that ends the silence */
+function silenceWarning(): () => void {
+  const warn: unknown = Reflect.get(process, 'emitWarning');
+  process.emitWarning = (warning: string | Error, ...rest: unknown[]): void => {
+    if (String(warning).includes('SQLite is an experimental feature')) return;
+    Reflect.apply(warn as () => void, process, [warning, ...rest]);
+  };
+  return () => void Reflect.set(process, 'emitWarning', warn);
+}
+
+function missing(cause: unknown): KommanderError {
+  return new KommanderError(
+    `this Node.js (${process.version}) has no SQLite, which states in SQLite need, and the segment and the SQLite log store for their lock at ` +
+      'least: use Node.js 22.18 or newer (not 23 or 25), without --no-experimental-sqlite',
+    { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
+  );
 }

@@ -103,13 +103,14 @@ export class Machines {
       },
       snapshotRange: async (id, range) =>
         sentSnapshot(channel, await of(id).snapshotRange(rangeOf(range))),
-      async restoreRange(id, range, data, sourceIndex) {
-        await of(id).restoreRange(rangeOf(range), data && dataOf(channel, data), sourceIndex);
+      async restoreRange(id, range, data, ...indexes) {
+        await of(id).restoreRange(rangeOf(range), data && dataOf(channel, data), ...indexes);
       },
       async copyRange(id, range, sourceId, sourceIndex) {
         await of(id).copyRange(rangeOf(range), of(sourceId), sourceIndex);
       },
-      appliedIndex: async (id) => of(id).appliedIndex(),
+      noteLogIds: (logIds) => void this.#settings.storeHome.logIds.push(...logIds),
+      appliedIndex: async (id, settledIndex) => of(id).appliedIndex(settledIndex),
       accepts: (id, type, data) => checkAccepted({ id, machine: of(id) }, { type, data }),
       query: async (id, request) => of(id).query(request),
       async stateDigest(id) {
@@ -155,6 +156,7 @@ export class Machines {
         restoreRange: machine.restoreRange !== undefined,
         copyRange: machine.copyRange !== undefined,
         appliedIndex: machine.appliedIndex !== undefined,
+        recallsResults: machine.recallsResults === true,
         accepts: machine.accepts !== undefined,
         query: machine.query !== undefined,
         stateDigest: machine.stateDigest !== undefined,

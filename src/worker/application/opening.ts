@@ -2,6 +2,7 @@
 // machines, listeners and discovery of the application.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import { closeStores } from '../../node/own-stores.ts';
 import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { eventHub } from '../../node/shared/events.ts';
@@ -44,6 +45,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   });
   const picture = await channel.call('open').catch(async (error: unknown) => {
     await Promise.allSettled([thread.end(), (async () => discovery?.close())()]);
+    await closeStores(settings.storeHome);
     throw error;
   });
 
@@ -71,6 +73,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     closing ??= closeThread({ thread, view }, options).finally(() => {
       observation.close();
       for (const restore of restorations) restore();
+      return closeStores(settings.storeHome);
     });
     return closing;
   };

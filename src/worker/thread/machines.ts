@@ -65,6 +65,7 @@ export class StandIns {
 
   attach(host: Host): void {
     this.#built = host;
+    this.#channel.tell('noteLogIds', host.settings.storeHome.logIds);
     host.events.on('replicaReleased', ({ partitionId, isFinal }) => {
       if (!isFinal) return;
       this.#shapes.delete(partitionId);
@@ -190,13 +191,14 @@ export class StandIns {
         replaceState(channel, this.gauge, data, (state) => channel.call('restore', id, state)),
       snapshotRange: async (range) =>
         bytesOf(channel, await channel.call('snapshotRange', id, sent(range))),
-      restoreRange: (range, data, sourceIndex) =>
+      restoreRange: (range, data, sourceIndex, index) =>
         replaceState(channel, this.gauge, data, (state) =>
-          channel.call('restoreRange', id, sent(range), data && state, sourceIndex),
+          channel.call('restoreRange', id, sent(range), data && state, sourceIndex, index),
         ),
       copyRange: (range, source, sourceIndex) =>
         channel.call('copyRange', id, sent(range), (source as StandIn).partitionId, sourceIndex),
-      appliedIndex: () => channel.call('appliedIndex', id),
+      appliedIndex: (settledIndex) => channel.call('appliedIndex', id, settledIndex),
+      recallsResults: true,
       accepts: () => true,
       query: (request) => this.#ask(request, () => channel.call('query', id, request)),
       async stateDigest() {

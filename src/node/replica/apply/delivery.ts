@@ -54,6 +54,7 @@ export function deliverWithLedger(
   done: Done,
 ): Promise<void> | undefined {
   const { machineIndex, restoreThroughIndex } = partition.applying;
+  const isRecalling = partition.machine?.recallsResults === true;
   const committed: CommittedEntry[] = [];
   const opened = entries.map((entry) => {
     const content = ledgerEntryIn(entry);
@@ -63,7 +64,7 @@ export function deliverWithLedger(
     const restored = entry.index <= restoreThroughIndex;
     for (const { index, term, timestamp, type, data } of commands) {
       // A machine with its own store may have some of the commands already.
-      if (index > machineIndex)
+      if (index > machineIndex || (isRecalling && content !== undefined))
         committed.push(new PlainEntry(partition.id, index, term, timestamp, type, data, restored));
     }
     return {
@@ -105,7 +106,7 @@ function deliver(
     const checked = checkResults(partition, entries, results ?? undefined);
     // Emit the entries before `done`, which may emit `restoreFinished`.
     if (hasListeners(replicas)) emitEntries(replicas, entries);
-    partition.applying.machineIndex = lastIndex;
+    partition.applying.machineIndex = Math.max(partition.applying.machineIndex, lastIndex);
     done(checked);
   };
   let outcome: ReturnType<NonNullable<Partition['machine']>['apply']>;

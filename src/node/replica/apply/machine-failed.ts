@@ -9,13 +9,9 @@ export function machineFailed(
   cause?: unknown,
   place?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
 ): KommanderError {
-  // A machine that stops its replica on purpose says what to do.
-  const advice = isKommanderError(cause, 'APPLY_FAILED')
-    ? cause.message
-    : 'fix the state machine, then restart the node';
   const version = lackedVersion(cause);
   return new KommanderError(
-    `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${advice}`,
+    `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${adviceFor(cause)}`,
     {
       code: 'APPLY_FAILED',
       details: { partitionId, ...place, ...(version !== undefined && { version }) },
@@ -27,4 +23,11 @@ export function machineFailed(
 /** The version of its machine that a replica has stopped for, because this node cannot run it. */
 export function lackedVersion(error: unknown): number | undefined {
   return isKommanderError(error, 'APPLY_FAILED') ? error.details.version : undefined;
+}
+
+/** A machine that stops its replica on purpose says what to do. */
+export function adviceFor(cause: unknown): string {
+  return isKommanderError(cause, 'APPLY_FAILED')
+    ? cause.message
+    : 'fix the state machine, then restart the node';
 }

@@ -66,7 +66,9 @@ async function readSource(
     if (target.applying.machineIndex >= index) return;
     const reader = await openStored(replicas, source, stored);
     const data = storedData(reader, part, takingTurns(replicas));
-    const [outcome] = await Promise.allSettled([replaceRange(replicas, target, { ...step, data })]);
+    const [outcome] = await Promise.allSettled([
+      replaceRange(replicas, target, { ...step, data, index }),
+    ]);
     await reader.close();
     // The machine may have wrapped or swallowed an error of the disk.
     if (data.failure !== undefined) throw data.failure;

@@ -16,6 +16,8 @@ export interface Sides {
 interface MovedRange {
   readonly range: Hashes;
   readonly sourceIndex?: number;
+  /** The entry of the split or merge. */
+  readonly index?: number;
 }
 
 const neededMethods = ['snapshot', 'restore', 'snapshotRange', 'restoreRange'] as const;
@@ -33,11 +35,11 @@ export function missingMethods(machine: StateMachine | undefined): string {
 export async function replaceRange(
   replicas: Replicas,
   partition: Partition,
-  { range, data, sourceIndex }: MovedRange & { readonly data?: SnapshotData },
+  { range, data, sourceIndex, index }: MovedRange & { readonly data?: SnapshotData },
 ): Promise<void> {
   try {
     const keys = keyRange(range, replicas.cluster.map.keyRouting);
-    await partition.machine?.restoreRange?.(keys, data, sourceIndex);
+    await partition.machine?.restoreRange?.(keys, data, sourceIndex, index);
   } catch (cause) {
     throw machineFailed(partition, 'failed in restoreRange()', cause);
   }

@@ -53,7 +53,8 @@ export async function tryApplyStep(
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
     if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
     if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
-    if (step.kind === 'split') await replaceRange(replicas, partition, step);
+    if (step.kind === 'split')
+      await replaceRange(replicas, partition, { ...step, index: entry.index });
     else await takeSource(replicas, partition, { step, index: entry.index });
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {

@@ -8,6 +8,7 @@ import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
 import { encodeDescriptor, originalIndex, ownName, storedIndex } from '../../shared/index.ts';
+import { adviceFor, lackedVersion, machineFailed } from '../apply/machine-failed.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
@@ -127,14 +128,16 @@ export async function durableIndexOf(
 ): Promise<LogIndex | undefined> {
   if (machine.appliedIndex === undefined) return undefined;
   try {
-    const index = await machine.appliedIndex();
+    const index = await machine.appliedIndex(partition.storage.durableBase?.machineIndex ?? 0);
     if (Number.isSafeInteger(index) && index >= 0) return index;
     throw new TypeError(
       `appliedIndex() returned ${index}; it must be a log index, or 0 if nothing is stored`,
     );
   } catch (cause) {
+    if (lackedVersion(cause) !== undefined)
+      throw machineFailed(partition, 'cannot use its store', cause);
     throw new KommanderError(
-      `the state machine of partition ${partition.id} failed in appliedIndex(); fix the state machine, then restart the node`,
+      `the state machine of partition ${partition.id} failed in appliedIndex(); ${adviceFor(cause)}`,
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause },
     );
   }

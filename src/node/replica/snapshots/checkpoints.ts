@@ -51,8 +51,9 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
   // At most one byte of snapshot is written per byte of log, so a large state gets fewer
-  // checkpoints.
-  return isLong && bytes >= lastSnapshotBytes(partition);
+  // checkpoints. A machine with its own store writes no snapshot for a checkpoint.
+  const hasOwnStore = partition.machine?.appliedIndex !== undefined;
+  return isLong && (hasOwnStore || bytes >= lastSnapshotBytes(partition));
 }
 
 /**

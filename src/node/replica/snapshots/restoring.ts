@@ -15,7 +15,7 @@ import {
   storedName,
 } from '../../shared/index.ts';
 import { reviewVersion } from '../agenda/own-version.ts';
-import { lackedVersion, machineFailed } from '../apply/machine-failed.ts';
+import { adviceFor, lackedVersion, machineFailed } from '../apply/machine-failed.ts';
 import { enqueueUnit, noteMachineAt } from '../apply/units.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
@@ -98,7 +98,7 @@ async function restoreMachine(
     if (lackedVersion(error) !== undefined)
       throw machineFailed(partition, 'cannot take its snapshot', error);
     throw new KommanderError(
-      `the state machine of partition ${partition.id} failed in restore() of the snapshot at index ${snapshot.index}; fix the state machine, then restart the node`,
+      `the state machine of partition ${partition.id} failed in restore() of the snapshot at index ${snapshot.index}; ${adviceFor(error)}`,
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
     );
   }

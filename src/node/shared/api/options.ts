@@ -115,6 +115,12 @@ export interface NodeOptions {
    * stop on a broken rule. It is created when needed, and keeps the 16 newest reports.
    */
   readonly evidenceDirectory?: string;
+  /**
+   * The directory for [states in SQLite](docs/build/large-state.md), which belong to this node's
+   * log. It is created when needed. With a log in memory it may be left out, and the databases are
+   * temporary. Default with `data`: the folder `state` in that directory.
+   */
+  readonly stateDirectory?: string;
 
   /** Milliseconds between two ticks. Range: 5 to 10,000. Default: 50. */
   readonly tickMs?: number;

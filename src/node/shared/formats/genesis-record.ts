@@ -148,7 +148,8 @@ export function hasReplaced(genesis: Genesis, old: KnownCluster): boolean {
   return noncesOf(old).some((nonce) => replaced.has(nonce));
 }
 
-function replacedNonces({ origin }: Genesis): string[] {
+/** The nonces of the directories of the clusters that this one was recovered from. */
+export function replacedNonces({ origin }: Genesis): string[] {
   return origin?.split(' ').slice(3) ?? [];
 }
 

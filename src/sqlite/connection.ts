@@ -1,0 +1,193 @@
+// One connection to a partition's database. It knows whose code is running, keeps the prepared
+// statements, and tells the errors that every replica gets from those of this node's disk.
+
+import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from 'node:sqlite';
+import { FreeKommanderError } from '../base/errors.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
+import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { replaceFunctions, type SqlSources } from './functions.ts';
+import { checkAllowed, type Role, type SqlStatement, shownSql, statementsOf } from './sql.ts';
+
+/** One run of a command, query or migration. */
+export interface Scope {
+  readonly role: Role;
+  readonly sources: SqlSources & { readonly key?: string };
+  /** The iterators that are closed when the run ends. */
+  iterators?: Set<Iterator<unknown>>;
+}
+
+export interface Prepared {
+  readonly statement: StatementSync;
+  readonly effect: SqlStatement['effect'];
+  /** How `statement` is set to read at present. */
+  readsBigInts: boolean;
+  returnsArrays: boolean;
+}
+
+/** The application's statements that are kept for each role. */
+export const preparedCountMax = 256;
+
+/** The primary result codes that depend only on the statement and the data. */
+const sharedCodes: ReadonlyMap<number, string> = new Map([
+  [1, 'SQLITE_ERROR'],
+  [18, 'SQLITE_TOOBIG'],
+  [19, 'SQLITE_CONSTRAINT'],
+  [20, 'SQLITE_MISMATCH'],
+  [25, 'SQLITE_RANGE'],
+]);
+
+export class Connection {
+  readonly path: string;
+  readonly raw: DatabaseSync;
+  scope: Scope | undefined;
+  /** Set once the database may differ from that of other replicas. */
+  failure: Error | undefined;
+  /** By table, the sum of the hashes of all changes (`digest.ts`). A rollback restores it. */
+  sums: number[] = [];
+  readonly #own = new Map<string, StatementSync>();
+  readonly #prepared: Record<Role, Map<string, Prepared>> = {
+    query: new Map(),
+    command: new Map(),
+    migration: new Map(),
+  };
+
+  constructor(path: string) {
+    this.path = path;
+    this.raw = new (loadSqlite().DatabaseSync)(path);
+    replaceFunctions(this.raw, () => this.scope?.sources ?? { timeMs: 0 });
+  }
+
+  /** A statement of the library. */
+  own(sql: string): StatementSync {
+    let statement = this.#own.get(sql);
+    if (statement === undefined) {
+      statement = this.raw.prepare(sql);
+      this.#own.set(sql, statement);
+    }
+    return statement;
+  }
+
+  /** One statement of the application, prepared anew. Call it within `attempt`. */
+  fresh(sql: string, role: Role): Prepared {
+    const [first, second] = statementsOf(sql);
+    if (first === undefined || second !== undefined)
+      throw new TypeError(`give exactly one statement, or use exec(): ${shownSql(sql)}`);
+    checkAllowed(first, role);
+    const { effect } = first;
+    const statement = this.raw.prepare(effect === 'none' ? 'SELECT 1 WHERE 0' : first.sql);
+    return { statement, effect, readsBigInts: false, returnsArrays: false };
+  }
+
+  /** As `fresh`, from the cache if it is there. The oldest statement makes room. */
+  prepared(sql: string, role: Role): Prepared {
+    const cache = this.#prepared[role];
+    let prepared = cache.get(sql);
+    if (prepared === undefined) {
+      prepared = this.fresh(sql, role);
+      if (cache.size === preparedCountMax) cache.delete(cache.keys().next().value as string);
+      cache.set(sql, prepared);
+    }
+    if (prepared.effect === 'define') this.forgetStatements();
+    return prepared;
+  }
+
+  /** After a change of the schema, Node.js would keep the former columns of a statement. */
+  forgetStatements(): void {
+    for (const cache of Object.values(this.#prepared)) cache.clear();
+  }
+
+  /** Runs the application's code. @throws the failure, even if that code has caught it */
+  within<Result>(scope: Scope, run: () => Result): Result {
+    this.check();
+    const outer = this.scope;
+    this.scope = scope;
+    try {
+      return run();
+    } finally {
+      this.scope = outer;
+      for (const iterator of scope.iterators ?? []) iterator.return?.();
+      this.check();
+    }
+  }
+
+  /** Undoes what `run` has changed if it throws. */
+  atomically<Result>(run: () => Result): Result {
+    const sums = this.sums.slice();
+    this.step('SAVEPOINT part');
+    try {
+      return run();
+    } catch (error) {
+      this.sums = sums;
+      this.step('ROLLBACK TO part');
+      throw error;
+    } finally {
+      this.step('RELEASE part');
+    }
+  }
+
+  /** Runs a statement of the library that fails only if the disk does. @throws APPLY_FAILED */
+  step(sql: string): void {
+    this.check();
+    try {
+      this.own(sql).run();
+    } catch (error) {
+      throw this.fail(error);
+    }
+  }
+
+  /** Runs `sql` of the application through `use`, and sorts its errors. */
+  attempt<Result>(sql: string, use: () => Result): Result {
+    this.check();
+    try {
+      return use();
+    } catch (error) {
+      const errcode = sqliteCodeOf(error);
+      if (errcode === undefined) throw error;
+      const code = sharedCodes.get(errcode & 0xff);
+      if (code === undefined) throw this.fail(error);
+      const isBug = code === 'SQLITE_ERROR' || code === 'SQLITE_RANGE';
+      const message = reasonOf(error);
+      const shared = isBug ? new TypeError(`${message}: ${shownSql(sql)}`) : new Error(message);
+      throw Object.assign(shared, { code, errcode });
+    }
+  }
+
+  /** Ends all use of the connection. @returns the first failure */
+  fail(cause: unknown): Error {
+    this.failure ??= new FreeKommanderError(
+      `the database ${this.path} has failed: ${reasonOf(cause)}; check its disk, then restart the node`,
+      { code: 'APPLY_FAILED', cause },
+    );
+    return this.failure;
+  }
+
+  check(): void {
+    if (this.failure !== undefined) throw this.failure;
+  }
+
+  /** Ends all use of the connection, which is about to be closed. */
+  refuse(): void {
+    this.failure ??= closedError();
+  }
+
+  /** Rolls back an open transaction. */
+  close(): void {
+    this.refuse();
+    if (this.raw.isOpen) this.raw.close();
+  }
+}
+
+/** Iterates over rows. Some versions of Node.js do not keep a statement alive for its iterator. */
+export function* rowsOf(
+  statement: StatementSync,
+  ...values: SQLInputValue[]
+): Generator<Record<string, SQLOutputValue>, StatementSync> {
+  yield* statement.iterate(...values);
+  return statement;
+}
+
+export function closedError(): Error {
+  return new FreeKommanderError('the database of this partition is closed', {
+    code: 'NODE_CLOSED',
+  });
+}

@@ -1,0 +1,154 @@
+// The database that commands, queries and migrations get. It binds values in the same way in every
+// version of Node.js, and returns rows as plain objects.
+
+import type { SQLInputValue, StatementSync } from 'node:sqlite';
+import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
+import type { Connection, Prepared, Scope } from './connection.ts';
+import { statementsOf } from './sql.ts';
+
+interface Reading {
+  readsBigInts: boolean;
+  returnsArrays: boolean;
+}
+
+type Method = 'run' | 'get' | 'all';
+type Given = readonly unknown[];
+
+const usualReading: Reading = { readsBigInts: false, returnsArrays: false };
+
+/** @param current the connection on which the application's code runs, if it does */
+export function databaseOf(current: () => Connection | undefined): Database {
+  function active(): Connection & { readonly scope: Scope } {
+    const connection = current();
+    if (connection?.scope !== undefined) return connection as ReturnType<typeof active>;
+    throw new TypeError(
+      'the database works only while its command, query or migration runs, and these cannot await',
+    );
+  }
+
+  function call(method: Method, sql: string, given: Given, reading = usualReading): never {
+    const connection = active();
+    return connection.attempt(sql, () => {
+      const prepared = connection.prepared(sql, connection.scope.role);
+      const statement = reader(prepared, reading);
+      const values = given.map(bound);
+      if (method === 'run') return { ...statement.run(...values) };
+      if (method === 'all') return statement.all(...values).map(plain);
+      // A write that has given its first row may still violate a foreign key.
+      const row =
+        prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
+      return row && plain(row);
+    }) as never;
+  }
+
+  function iterate(sql: string, given: Given, reading: Reading): IterableIterator<never> {
+    const connection = active();
+    const { scope } = connection;
+    const prepared = connection.attempt(sql, () => connection.fresh(sql, scope.role));
+    if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
+    const rows = connection.attempt(sql, () =>
+      reader(prepared, reading).iterate(...given.map(bound)),
+    );
+    scope.iterators ??= new Set();
+    scope.iterators.add(rows);
+    const end = (): IteratorResult<never> => {
+      if (scope.iterators?.delete(rows) === true && connection.scope === scope) rows.return?.();
+      return { done: true, value: undefined };
+    };
+    const iterator: IterableIterator<never> = {
+      [Symbol.iterator]: () => iterator,
+      next() {
+        if (active().scope !== scope) throw new TypeError('the command of this iterator has ended');
+        // This use of `prepared` keeps its statement from the garbage collector.
+        const next = connection.attempt(prepared.statement.sourceSQL, () => rows.next());
+        return next.done === true ? end() : { value: plain(next.value) as never };
+      },
+      return: end,
+    };
+    return iterator;
+  }
+
+  const short =
+    (method: Method) =>
+    (query: string | CompilableQuery, ...given: Given): never => {
+      if (typeof query === 'string') return call(method, query, given);
+      const { sql, parameters } = query.compile();
+      return call(method, sql, parameters);
+    };
+
+  return Object.freeze({
+    run: short('run'),
+    get: short('get'),
+    all: short('all'),
+    prepare<Row>(sql: string): Statement<Row> {
+      const reading = { ...usualReading };
+      return {
+        run: (...given): SqlChanges => call('run', sql, given, reading),
+        get: (...given) => call('get', sql, given, reading),
+        all: (...given) => call('all', sql, given, reading),
+        iterate: (...given) => iterate(sql, given, reading),
+        columns() {
+          const connection = active();
+          const { role } = connection.scope;
+          const { statement } = connection.attempt(sql, () => connection.prepared(sql, role));
+          return statement.columns().map(({ name }) => ({ name }));
+        },
+        setReadBigInts(isOn) {
+          reading.readsBigInts = isOn;
+        },
+        setReturnArrays(isOn) {
+          reading.returnsArrays = isOn;
+        },
+      };
+    },
+    exec(sql: string): void {
+      active();
+      for (const statement of statementsOf(sql)) call('run', statement.sql, []);
+    },
+    transaction: <Result>(run: () => Result): Result => active().atomically(run),
+  });
+}
+
+function reader(prepared: Prepared, { readsBigInts, returnsArrays }: Reading): StatementSync {
+  const { statement } = prepared;
+  if (prepared.readsBigInts !== readsBigInts) statement.setReadBigInts(readsBigInts);
+  if (prepared.returnsArrays !== returnsArrays) statement.setReturnArrays(returnsArrays);
+  prepared.readsBigInts = readsBigInts;
+  prepared.returnsArrays = returnsArrays;
+  return statement;
+}
+
+function plain(row: object): object {
+  return Array.isArray(row) ? row : { ...row };
+}
+
+function bound(value: unknown, position: number): SQLInputValue {
+  const isNamed = position === 0 && Object.prototype.toString.call(value) === '[object Object]';
+  if (!isNamed) return boundValue(value);
+  const fields = Object.entries(value as object).map(([name, each]) => [name, boundValue(each)]);
+  return Object.fromEntries(fields) as never;
+}
+
+function boundValue(value: unknown): SQLInputValue {
+  switch (typeof value) {
+    case 'string':
+      // Some versions of Node.js read a text only up to its first NUL.
+      if (value.includes('\0')) throw new Error('a text in SQLite cannot have NUL characters');
+      return value;
+    case 'number':
+      return Number.isSafeInteger(value) ? BigInt(value) : value;
+    case 'boolean':
+      return value ? 1n : 0n;
+    case 'bigint':
+      return value;
+    default:
+      if (value === null) return value;
+      // Some versions of Node.js bind an array without memory as NULL.
+      if (ArrayBuffer.isView(value)) return value.byteLength > 0 ? (value as Uint8Array) : noBytes;
+      throw new TypeError(
+        `SQLite cannot store ${Object.prototype.toString.call(value).slice(8, -1)}; give a text, a number, a boolean, bytes or null`,
+      );
+  }
+}
+
+const noBytes = new Uint8Array(new ArrayBuffer(1), 0, 0);

@@ -1,0 +1,136 @@
+// Watches the rows that commands write, and makes the digest by which replicas are compared. A
+// table counts by its rows if it is small. A larger one counts by its first rows and by the sum of
+// the hashes of all changes, which triggers keep, so a digest never takes long. The same triggers
+// check that a new row has the key of its command.
+
+import type { SQLOutputValue } from 'node:sqlite';
+import { crc32 } from 'node:zlib';
+import { Hash } from '../typed/data/hash.ts';
+import { type Connection, rowsOf } from './connection.ts';
+import { keyedTables, type Summary } from './own-tables.ts';
+import { rowid, type Table } from './schema.ts';
+import { ownPrefix, quoted } from './sql.ts';
+
+/** What one digest reads. The tables share it equally. */
+export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 } as const;
+
+/** After this rowid, SQLite would choose rowids at random. */
+const lastRowid = 2n ** 63n - 1n;
+
+const changes = { insert: 1, update: 2, delete: 3 } as const;
+const hash = new Hash();
+
+/** Begins to watch `tables`. The triggers belong to the connection, and are not in the file. */
+export function watch(connection: Connection, tables: readonly Table[], summary: Summary): void {
+  const known = new Map(summary.sums);
+  summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
+  connection.sums = summary.sums.map(([, sum]) => sum);
+  const options = { varargs: true, useBigIntArguments: true };
+  connection.raw.function(`${ownPrefix}_changed`, options, (number, key, ...values) => {
+    const at = Number(number);
+    checkRow(connection, tables[at] as Table, key, values[1]);
+    addValues(hash.reset(), values);
+    connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
+    return null;
+  });
+  for (const [at, table] of tables.entries()) {
+    const isOwn = keyedTables.includes(table);
+    const of = (row: string, columns: readonly string[]): string =>
+      columns.map((column) => `${row}.${column}`).join();
+    const row = of('NEW', hashedColumns(table));
+    const [newKey, oldKey] = ['NEW', 'OLD'].map((each) => `CAST(${each}.${table.key} AS TEXT)`);
+    const key = table.key === undefined || isOwn ? 'NULL' : `coalesce(${newKey}, 0)`;
+    const given = {
+      insert: `${key}, ${changes.insert}, ${row}`,
+      update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${changes.update}, ${row}`,
+      delete: `NULL, ${changes.delete}, ${of('OLD', table.identity)}`,
+    };
+    for (const [change, values] of Object.entries(given).slice(0, isOwn ? 1 : undefined))
+      connection.raw.exec(
+        `CREATE TEMP TRIGGER ${ownPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
+          BEGIN SELECT ${ownPrefix}_changed(${at}, ${values}); END`,
+      );
+  }
+}
+
+/** Brings the sums of the summary up to date. */
+export function noteSums({ sums }: Connection, summary: Summary): void {
+  for (const [at, pair] of summary.sums.entries()) pair[1] = sums[at] as number;
+}
+
+/** Ends `watch`, for a migration, a split or a merge. */
+export function unwatch(connection: Connection, summary: Summary): void {
+  noteSums(connection, summary);
+  for (const { name } of connection.raw.prepare('SELECT name FROM temp.sqlite_schema').all())
+    connection.raw.exec(`DROP TRIGGER temp.${quoted(name as string)}`);
+}
+
+/** The hash of each watched table by its name. The empty pieces let other work run. */
+export function* tableHashes(
+  connection: Connection,
+  tables: readonly Table[],
+): Generator<Uint8Array, [name: string, hash: string][]> {
+  const hashes: [string, string][] = [];
+  let unpaidCount = 0;
+  for (const [at, table] of tables.entries()) {
+    const statement = connection.raw.prepare(
+      `SELECT ${hashedColumns(table).join()} FROM ${quoted(table.name)} ORDER BY ${table.order}`,
+    );
+    statement.setReadBigInts(true);
+    statement.setReturnArrays(true);
+    const own = new Hash();
+    let rowCount = 0;
+    let byteCount = 0;
+    for (const row of rowsOf(statement)) {
+      byteCount += addValues(own, Object.values(row));
+      rowCount += 1;
+      const share = Math.max(rowCount / scanLimits.rowsMax, byteCount / scanLimits.bytesMax);
+      if (share * tables.length <= 1) continue;
+      own.word(connection.sums[at] as number);
+      break;
+    }
+    hashes.push([table.name, own.toString()]);
+    for (unpaidCount += rowCount; unpaidCount >= 1_024; unpaidCount -= 1_024)
+      yield new Uint8Array();
+  }
+  return hashes;
+}
+
+function hashedColumns({ identity, columns }: Table): readonly string[] {
+  return identity[0] === rowid ? [rowid, ...columns] : columns;
+}
+
+/** @param key null if the row keeps its key, and no text if it has none */
+function checkRow(
+  { scope }: Connection,
+  { name, identity }: Table,
+  key: SQLOutputValue | undefined,
+  first: SQLOutputValue | undefined,
+): void {
+  if (first === lastRowid && identity[0] === rowid)
+    throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
+  if (key === null || key === scope?.sources.key) return;
+  const shown = (text: unknown): string =>
+    typeof text === 'string' ? JSON.stringify(text.slice(0, 64)) : 'NULL';
+  throw new TypeError(
+    `a command with the key ${shown(scope?.sources.key)} cannot give a row of "${name}" the key ${shown(key)}, which may belong to another partition`,
+  );
+}
+
+/** Replicas of different releases compare the result. @returns about the bytes of the values */
+function addValues(target: Hash, values: readonly SQLOutputValue[]): number {
+  let byteCount = 0;
+  for (const value of values) {
+    const isText = typeof value === 'string';
+    const length = isText || ArrayBuffer.isView(value) ? value.length : 0;
+    byteCount += 8 + length;
+    if (typeof value === 'bigint') {
+      const number = Number(value);
+      target.primitive(Number.isSafeInteger(number) ? number : value);
+    } else if (isText ? length > 64 : ArrayBuffer.isView(value)) {
+      target.word(length);
+      if (length > 0) target.word(crc32(value as string | Uint8Array));
+    } else target.primitive(value);
+  }
+  return byteCount;
+}

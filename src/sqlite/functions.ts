@@ -1,0 +1,86 @@
+// Replaces the functions of SQLite that read the clock or draw random numbers by those that use the
+// time and the numbers of the command. Defaults, triggers and views call the replacements too.
+
+import { createHash } from 'node:crypto';
+import type { DatabaseSync, SQLOutputValue, StatementSync } from 'node:sqlite';
+import { loadSqlite } from '../wal/directory/node-sqlite.ts';
+
+/** Without `random`, the numbers need not be equal on all replicas. */
+export interface SqlSources {
+  readonly timeMs: number;
+  readonly random?: () => number;
+}
+
+/** The positions of the arguments that are times. */
+const timeArguments: Readonly<Record<string, readonly number[]>> = {
+  date: [0],
+  time: [0],
+  datetime: [0],
+  julianday: [0],
+  unixepoch: [0],
+  strftime: [1],
+  timediff: [0, 1],
+};
+const keywords = { current_date: 'date', current_time: 'time', current_timestamp: 'datetime' };
+export const randomBytesMax = 1_048_576;
+
+/** A connection with SQLite's own functions, and its statements by function and arity. */
+let plain: DatabaseSync | undefined;
+const calls = new Map<string, StatementSync>();
+
+/**
+ * None of the replacements counts as deterministic, so SQLite refuses them in indexes and generated
+ * columns. There a stored `'now'` would damage the index.
+ */
+export function replaceFunctions(database: DatabaseSync, sources: () => SqlSources): void {
+  const options = { varargs: true, useBigIntArguments: true };
+  for (const name of Object.keys(timeArguments))
+    database.function(name, options, (...given) => timeCall(name, given, sources().timeMs));
+  for (const [keyword, name] of Object.entries(keywords))
+    database.function(keyword, () => timeCall(name, [], sources().timeMs));
+  database.function('random', () => randomBytes(8, sources()).readBigInt64BE());
+  database.function('randomblob', (length) => randomBytes(Number(length), sources()));
+}
+
+function timeCall(name: string, given: SQLOutputValue[], timeMs: number): SQLOutputValue {
+  const positions = timeArguments[name] as readonly number[];
+  const values = given.length === positions[0] ? [...given, 'now'] : given;
+  for (const [at, value] of [...values].entries()) {
+    const word = wordIn(value);
+    if (!positions.includes(at)) {
+      if (word === 'localtime' || word === 'utc')
+        throw new TypeError(`${name}(): '${word}' depends on the time zone of each node`);
+    } else if (word === 'now' || word === 'subsec' || word === 'subsecond') {
+      values[at] = new Date(timeMs).toISOString();
+      if (word !== 'now' && name !== 'timediff') values.push('subsec');
+    }
+  }
+  return builtIn(name, values);
+}
+
+/** The beginning of a value as SQLite compares it: a blob is a text, which ends at a NUL. */
+function wordIn(value: SQLOutputValue): string | undefined {
+  const text = ArrayBuffer.isView(value) ? String.fromCharCode(...value.subarray(0, 10)) : value;
+  return typeof text === 'string' ? text.slice(0, 10).split('\0')[0]?.toLowerCase() : undefined;
+}
+
+/** Logs are replayed with this function, so it must never change. */
+function randomBytes(wanted: number, { random }: SqlSources): Buffer {
+  if (wanted > randomBytesMax)
+    throw new RangeError(`randomblob() gives at most ${randomBytesMax} bytes`);
+  const outputLength = Math.max(1, Math.trunc(wanted) || 1);
+  if (random === undefined) return Buffer.from(builtIn('randomblob', [outputLength]) as Uint8Array);
+  return createHash('shake256', { outputLength }).update(`${random()},${random()}`).digest();
+}
+
+function builtIn(name: string, values: readonly SQLOutputValue[]): SQLOutputValue {
+  const sql = `SELECT ${name}(${values.map(() => '?').join()}) AS value`;
+  let statement = calls.get(sql);
+  if (statement === undefined) {
+    plain ??= new (loadSqlite().DatabaseSync)(':memory:');
+    statement = plain.prepare(sql);
+    statement.setReadBigInts(true);
+    calls.set(sql, statement);
+  }
+  return statement.get(...values)?.value ?? null;
+}

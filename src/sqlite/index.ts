@@ -1,0 +1,69 @@
+// `kommander/sqlite`: keeps the state of a service in SQLite instead of in memory.
+
+import { type OptionTable, settingsOf } from '../base/option-table.ts';
+import { isObject } from '../base/plain-object.ts';
+import { storageKey } from '../typed/service/store.ts';
+import type { Database, SqliteOptions, SqlParameters } from './api.ts';
+import { databaseOf } from './database.ts';
+import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
+import { SqliteStore } from './store.ts';
+
+export type {
+  CompilableQuery,
+  Database,
+  SqlChanges,
+  SqlInput,
+  SqliteOptions,
+  SqlParameters,
+  SqlRow,
+  SqlValue,
+  Statement,
+} from './api.ts';
+
+const optionTable: OptionTable<SqliteOptions> = {
+  schema: { expected: 'SQL', accepts: (given) => typeof given === 'string', isRequired: true },
+  keys: {
+    expected: 'an object with the name of a column for each table',
+    accepts: (given) =>
+      isObject(given) && Object.values(given).every((each) => typeof each === 'string'),
+  },
+};
+
+/**
+ * The option `initial` of a service whose commands and queries get a database. Each partition has
+ * one file in the node's `stateDirectory`.
+ *
+ * @throws INVALID_OPTION, MISSING_DEPENDENCY
+ */
+export function sqlite(options: SqliteOptions): () => Database {
+  const checked = settingsOf(optionTable, { ...options }, { owner: 'sqlite()' });
+  const canSplit = checked.keys !== undefined;
+  const storage: SqliteStorage = {
+    kind: 'SQLite',
+    canSplit,
+    schema: checkedSchema(checked),
+    check: checkMigration,
+    open: (versions, instance) => new SqliteStore(versions, instance, canSplit),
+  };
+  return Object.assign(() => databaseOf(() => undefined), { [storageKey]: storage });
+}
+
+/** The client for Drizzle's synchronous driver, `drizzle-orm/durable-sqlite`. */
+export function drizzleClient(database: Database): object {
+  const exec = (sql: string, ...parameters: SqlParameters): object => {
+    const statement = database.prepare<object>(sql);
+    // Drizzle says only afterwards whether it wants arrays, and asks a write for nothing.
+    statement.setReturnArrays(true);
+    const rows = statement.all(...parameters) as unknown[][];
+    const objects = (): object[] => {
+      const names = statement.columns().map(({ name }) => name);
+      return rows.map((row) => Object.fromEntries(names.map((name, at) => [name, row[at]])));
+    };
+    return {
+      raw: () => ({ toArray: () => rows }),
+      toArray: objects,
+      next: () => ({ value: objects()[0] }),
+    };
+  };
+  return { sql: { exec }, transactionSync: (run: () => unknown) => database.transaction(run) };
+}

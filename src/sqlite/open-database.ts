@@ -1,0 +1,236 @@
+// A partition's database while it is open, and its transactions: a batch of entries, a migration,
+// and the giving or taking of a range. Each ends with the index of its last entry in the summary.
+
+import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
+import type { KeyRange } from '../ports/state-machine.ts';
+import type { LogIndex } from '../raft/types.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
+import { Context } from '../typed/service/context.ts';
+import { mergedHeader, splitHeader } from '../typed/service/header.ts';
+import type { Sources } from '../typed/service/store.ts';
+import { type Versions, versionAt } from '../typed/service/versions.ts';
+import { Connection } from './connection.ts';
+import { noteSums, unwatch, watch } from './digest.ts';
+import type { Files } from './files.ts';
+import { keyedTables, OwnTables, type Summary } from './own-tables.ts';
+import { copyRows, deleteRows, withoutTriggers } from './ranges.ts';
+import { checkStored, migrate, schemaOf, type Table } from './schema.ts';
+import { WriteAheadLog, walSettings } from './write-ahead-log.ts';
+
+/** What all databases of one replica have in common. */
+export interface Setting {
+  readonly versions: Versions;
+  readonly files: Files;
+  readonly logId: string;
+  /** The logs that this one continues since a recovery. */
+  readonly formerLogIds: readonly string[];
+  /** Lets other work run, and throws once the store is closed. */
+  readonly giveWay: () => Promise<void>;
+}
+
+export interface OpenDatabase extends Setting {
+  readonly connection: Connection;
+  readonly own: OwnTables;
+  readonly log: WriteAheadLog;
+}
+
+/**
+ * The cache of one database, in KiB. The operating system keeps the other pages that are in use.
+ */
+const cacheKib = 4_096;
+
+/** Opens or creates the file. @throws APPLY_FAILED */
+export function openDatabase(setting: Setting): OpenDatabase {
+  const { files, logId, formerLogIds } = setting;
+  let connection: Connection | undefined;
+  try {
+    connection = new Connection(files.path);
+    const settings = [...walSettings(files), `PRAGMA cache_size = -${cacheKib}`];
+    connection.raw.exec([...settings, 'PRAGMA journal_mode = WAL'].join(';'));
+    const own = new OwnTables(connection, logId);
+    if (own.summary.logId !== logId && !formerLogIds.includes(own.summary.logId))
+      throw new FreeKommanderError(
+        `the database ${files.path} belongs to another log: that of another node or cluster, or one that was since emptied or restored. Correct the option stateDirectory, or delete the files in that directory if the cluster or a backup has their data`,
+        { code: 'APPLY_FAILED' },
+      );
+    own.summary.logId = logId;
+    return { ...setting, connection, own, log: new WriteAheadLog(files, connection) };
+  } catch (cause) {
+    connection?.close();
+    if (isKommanderError(cause)) throw cause;
+    throw new FreeKommanderError(
+      `the database ${files.path} cannot be opened: ${reasonOf(cause)}; check its disk, or replace the node`,
+      { code: 'APPLY_FAILED', cause },
+    );
+  }
+}
+
+/**
+ * Checks that this node has the code for the database, and begins to watch.
+ * @throws APPLY_FAILED
+ */
+export function prepare(database: OpenDatabase): void {
+  const { connection, versions, own } = database;
+  checkStored(connection, versions, own.summary.header.version);
+  watch(connection, tablesOf(versions, own.summary), own.summary);
+}
+
+/** The tables whose rows are compared, and follow their keys. */
+export function tablesOf(versions: Versions, { header: { version } }: Summary): readonly Table[] {
+  return [...(version === 0 ? [] : schemaOf(versionAt(versions, version)).tables), ...keyedTables];
+}
+
+export function begin({ connection }: OpenDatabase): void {
+  connection.step('BEGIN IMMEDIATE');
+}
+
+export function commit({ connection, own, log }: OpenDatabase): void {
+  noteSums(connection, own.summary);
+  own.save();
+  connection.step('COMMIT');
+  log.noteCommit();
+}
+
+/** Commits what is open, because SQLite ignores this setting within a transaction. */
+export function setForeignKeys(database: OpenDatabase, value: 'ON' | 'OFF'): void {
+  commit(database);
+  database.connection.raw.exec(`PRAGMA foreign_keys = ${value}`);
+  begin(database);
+}
+
+/** Brings the tables and the header to a later version, within a transaction. */
+export function switchVersion(database: OpenDatabase, to: number, sources: Sources): void {
+  const { connection, versions, own } = database;
+  const { summary } = own;
+  unwatch(connection, summary);
+  own.resetCounters();
+  migrate(connection, versions, { from: summary.header.version, to, sources });
+  summary.header.version = to;
+  watch(connection, tablesOf(versions, summary), summary);
+}
+
+/** Migrates in a transaction that is then rolled back. @throws what the migration throws */
+export function tryVersion(database: OpenDatabase, to: number): void {
+  const { connection, versions, own } = database;
+  const { version: from, timeMs } = own.summary.header;
+  connection.check();
+  connection.raw.exec('PRAGMA foreign_keys = OFF');
+  begin(database);
+  try {
+    unwatch(connection, own.summary);
+    const sources = sourcesFor(database, { version: to, timeMs });
+    migrate(connection, versions, { from, to, sources });
+  } finally {
+    if (connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
+    connection.raw.exec('PRAGMA foreign_keys = ON');
+    connection.forgetStatements();
+  }
+}
+
+/** Runs `use` on the scratch file, which is never needed after a crash. */
+export async function withScratch<Result>(
+  { files, logId }: Setting,
+  use: (connection: Connection, own: OwnTables) => Result | Promise<Result>,
+): Promise<Result> {
+  const connection = new Connection(files.scratchPath);
+  try {
+    connection.raw.exec(
+      'PRAGMA synchronous = OFF; PRAGMA journal_mode = TRUNCATE; PRAGMA foreign_keys = OFF',
+    );
+    const own = new OwnTables(connection, logId);
+    connection.step('BEGIN');
+    const result = await use(connection, own);
+    own.save();
+    connection.step('COMMIT');
+    // A snapshot in this mode needs no change, and so no sync, when it is opened.
+    connection.raw.exec('PRAGMA main.journal_mode = WAL');
+    return result;
+  } finally {
+    connection.close();
+  }
+}
+
+/** Fills the scratch file with the part of the database in `range`. */
+export function writePart(database: OpenDatabase, range: KeyRange): Promise<void> {
+  const { versions, files, giveWay } = database;
+  const { index, header, sums } = database.own.summary;
+  const definitions = database.connection.raw
+    .prepare(
+      "SELECT sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kommander*' ORDER BY rowid",
+    )
+    .all();
+  return withScratch(database, async (connection, own) => {
+    const part = splitHeader(header, { range, isRest: false });
+    Object.assign(own.summary, { index, forgottenIndex: index, header: part, sums });
+    for (const { sql } of definitions) connection.raw.exec(sql as string);
+    connection.raw.prepare('ATTACH ? AS source').run(files.path);
+    const tables = tablesOf(versions, own.summary);
+    await withoutTriggers(connection, () => copyRows({ connection, tables, range, giveWay }));
+    own.recount();
+  });
+}
+
+export interface RangeChange {
+  readonly range: KeyRange;
+  /** In a merge, whose source is in the scratch file. */
+  readonly sourceIndex: LogIndex | undefined;
+  /** The entry of the split or merge. */
+  readonly index: LogIndex | undefined;
+}
+
+/** Deletes the keys in a range, and adds those of a merge's source, in one transaction. */
+export async function changeRange(database: OpenDatabase, change: RangeChange): Promise<void> {
+  const { connection, versions, own, files, giveWay } = database;
+  const { summary } = own;
+  const { range, sourceIndex } = change;
+  let header = splitHeader(summary.header, { range, isRest: true });
+  const source = sourceIndex === undefined ? undefined : await alignedSource(database, sourceIndex);
+  if (source !== undefined)
+    header = mergedHeader(header, source.header, { range, sourceIndex: sourceIndex as LogIndex });
+  connection.raw.exec('PRAGMA foreign_keys = OFF');
+  begin(database);
+  if (summary.header.version < header.version)
+    switchVersion(database, header.version, sourcesFor(database, header, sourceIndex));
+  unwatch(connection, summary);
+  if (source !== undefined) connection.raw.prepare('ATTACH ? AS source').run(files.scratchPath);
+  await withoutTriggers(connection, async () => {
+    await deleteRows({ connection, tables: tablesOf(versions, summary), range, giveWay });
+    if (source !== undefined)
+      await copyRows({ connection, tables: tablesOf(versions, source), range, giveWay });
+  });
+  const added = new Map(source?.sums);
+  for (const pair of summary.sums) pair[1] = (pair[1] + (added.get(pair[0]) ?? 0)) | 0;
+  summary.header = header;
+  summary.index = change.index ?? summary.index;
+  own.recount();
+  watch(connection, tablesOf(versions, summary), summary);
+  commit(database);
+  if (source !== undefined) connection.raw.exec('DETACH source');
+  connection.raw.exec('PRAGMA foreign_keys = ON');
+}
+
+/** Migrates the source of a merge if the target is in a later version. @returns its summary */
+function alignedSource(target: OpenDatabase, sourceIndex: LogIndex): Promise<Summary> {
+  const { versions } = target;
+  const to = target.own.summary.header.version;
+  return withScratch(target, (connection, own) => {
+    const { header } = own.summary;
+    const from = header.version;
+    checkStored(connection, versions, from);
+    if (from === 0 || from >= to) return own.summary;
+    const sources = sourcesFor(target, { version: to, timeMs: header.timeMs }, sourceIndex);
+    migrate(connection, versions, { from, to, sources });
+    header.version = to;
+    return own.summary;
+  });
+}
+
+/** The time and the random numbers of a migration that no command's entry has caused. */
+function sourcesFor(
+  { versions }: Setting,
+  { version, timeMs }: { readonly version: number; readonly timeMs: number },
+  index: LogIndex = 0,
+): Sources {
+  const entry = { partitionId: 0, index, term: 0, timestamp: 0 };
+  return new Context({ version: versionAt(versions, version), entry, ordinal: 0, key: '', timeMs });
+}

@@ -1,0 +1,230 @@
+// The library's tables in a partition's database
+// (docs/internals/stored-formats.md#state-in-sqlite): the summary with the applied index, the
+// timers, the journal, and the results for retries. They change in the transaction that changes the
+// application's tables.
+
+import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
+import { block, decode, encode, list, record, whole } from '../base/codec.ts';
+import { FreeKommanderError } from '../base/errors.ts';
+import type { LogIndex } from '../raft/types.ts';
+import { jsonIn } from '../typed/data/json-codec.ts';
+import { checkedHeader, firstHeader, type Header } from '../typed/service/header.ts';
+import { recordBytes } from '../typed/service/journal.ts';
+import type { JournalRecord, JournalTable, Timer, TimerTable } from '../typed/service/store.ts';
+import { type Connection, rowsOf } from './connection.ts';
+import type { Table } from './schema.ts';
+
+/** What is stored once for the whole database. */
+export interface Summary {
+  readonly format: number;
+  /** Identifies the log whose entries the database has. */
+  logId: string;
+  /** The last entry that is applied. */
+  index: LogIndex;
+  header: Header;
+  /** The names of the tables, and their entries of `Connection.sums`. */
+  sums: [name: string, sum: number][];
+  journalBytes: number;
+  resultBytes: number;
+  /** The results of the entries up to this index are gone. */
+  forgottenIndex: LogIndex;
+}
+
+export interface StoredResult {
+  readonly index: LogIndex;
+  readonly bytes: Uint8Array;
+}
+
+const format = 1;
+/** Beyond this, the oldest results are dropped although a restart may ask for them. */
+export const resultBytesMax = 67_108_864;
+const resultsCodec = list(record<StoredResult>({ index: whole, bytes: block }), 2 ** 31);
+
+const definitions = `
+  CREATE TABLE _kommander_summary (id INTEGER PRIMARY KEY, json TEXT);
+  CREATE TABLE _kommander_results (last_index INTEGER PRIMARY KEY, results BLOB);
+  CREATE TABLE _kommander_journal (position INTEGER, key TEXT, bytes INTEGER, json TEXT,
+    PRIMARY KEY (position, key)) WITHOUT ROWID;
+  CREATE TABLE _kommander_timers (key TEXT, id TEXT, due_ms INTEGER, json TEXT,
+    PRIMARY KEY (key, id)) WITHOUT ROWID;
+  CREATE INDEX _kommander_due ON _kommander_timers (due_ms, key, id)`;
+
+/** The tables whose rows follow their keys, and are compared. */
+export const keyedTables: readonly Table[] = [
+  keyedTable('_kommander_journal', ['position', 'key', 'bytes', 'json']),
+  keyedTable('_kommander_timers', ['key', 'id', 'due_ms', 'json']),
+];
+
+export class OwnTables {
+  readonly summary: Summary;
+  readonly timers: TimerTable;
+  readonly journal: JournalTable;
+  readonly #connection: Connection;
+  /** The first timer, if it was looked up since the timers last changed. */
+  #first: { readonly timer: Timer | undefined } | undefined;
+
+  /** Creates the tables in an empty database. @throws MalformedBytesError, APPLY_FAILED */
+  constructor(connection: Connection, logId: string) {
+    this.#connection = connection;
+    const isEmpty = connection.own('SELECT 1 FROM sqlite_schema').get() === undefined;
+    const stored = isEmpty
+      ? undefined
+      : connection.own('SELECT json FROM _kommander_summary WHERE id = 1').get();
+    this.summary = isEmpty ? firstSummary(logId) : decodeSummary(utf8Bytes(String(stored?.json)));
+    this.timers = this.#timerTable();
+    this.journal = journalTable(connection, this.summary);
+    if (!isEmpty) return;
+    connection.atomically(() => {
+      connection.raw.exec(definitions);
+      this.save();
+    });
+  }
+
+  save(): void {
+    this.#connection
+      .own('REPLACE INTO _kommander_summary VALUES (1, ?)')
+      .run(JSON.stringify(this.summary));
+  }
+
+  /**
+   * Gives `last_insert_rowid()` and `changes()` values that do not depend on the connection's past.
+   */
+  resetCounters(): void {
+    this.#connection.step('REPLACE INTO _kommander_summary VALUES (0, NULL)');
+  }
+
+  /** Called when rows of `keyedTables` have come or gone with their keys. */
+  recount(): void {
+    const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
+    this.summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;
+    this.#first = undefined;
+  }
+
+  /** Keeps the results of one batch, and drops some that are not after `settledIndex`. */
+  keepResults(results: readonly StoredResult[], settledIndex: LogIndex): void {
+    const { summary } = this;
+    const connection = this.#connection;
+    const last = results.at(-1);
+    if (last === undefined) return;
+    const bytes = encode(resultsCodec, results);
+    connection.own('INSERT INTO _kommander_results VALUES (?, ?)').run(last.index, bytes);
+    summary.resultBytes += bytes.byteLength;
+    const oldest = connection.own(
+      'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
+    );
+    // Dropping a few rows with each batch spares the batch after a checkpoint a long pause.
+    for (let count = 0; count < 4 || summary.resultBytes > resultBytesMax; count++) {
+      const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
+      if (row === undefined || (row.last > settledIndex && summary.resultBytes <= resultBytesMax))
+        return;
+      connection.own('DELETE FROM _kommander_results WHERE last_index = ?').run(row.last);
+      summary.resultBytes -= row.bytes;
+      summary.forgottenIndex = row.last;
+    }
+  }
+
+  /** The results of some entries, and of others in their batches. `undefined` is not stored. */
+  results(fromIndex: LogIndex, throughIndex: LogIndex): Map<LogIndex, Uint8Array> {
+    const found = new Map<LogIndex, Uint8Array>();
+    const rows = this.#connection
+      .own('SELECT last_index, results FROM _kommander_results WHERE last_index >= ? ORDER BY 1')
+      .iterate(fromIndex);
+    for (const row of rows) {
+      for (const { index, bytes } of decodeResults(row.results as Uint8Array))
+        found.set(index, bytes);
+      if ((row.last_index as number) >= throughIndex) break;
+    }
+    return found;
+  }
+
+  #timerTable(): TimerTable {
+    const connection = this.#connection;
+    return {
+      set: (timer) => {
+        this.#first = undefined;
+        connection
+          .own('REPLACE INTO _kommander_timers VALUES (?, ?, ?, ?)')
+          .run(timer.key, timer.id, timer.dueMs, JSON.stringify(timer));
+      },
+      delete: (key, id) => {
+        this.#first = undefined;
+        connection.own('DELETE FROM _kommander_timers WHERE key = ? AND id = ?').run(key, id);
+      },
+      first: () => {
+        // The node still asks for the agenda of a replica that has stopped.
+        if (connection.failure !== undefined) return undefined;
+        if (this.#first === undefined) {
+          const sql = 'SELECT json FROM _kommander_timers ORDER BY due_ms, key, id LIMIT 1';
+          const row = connection.own(sql).get();
+          this.#first = { timer: row && (JSON.parse(row.json as string) as Timer) };
+        }
+        return this.#first.timer;
+      },
+    };
+  }
+}
+
+/** @throws MalformedBytesError, APPLY_FAILED */
+export function decodeSummary(bytes: Uint8Array): Summary {
+  const summary = Object(jsonIn(bytes)) as Summary;
+  const { logId, index, sums, journalBytes, resultBytes, forgottenIndex } = summary;
+  if (Number.isInteger(summary.format) && summary.format > format)
+    throw new FreeKommanderError('a later release has written this database; use that release', {
+      code: 'APPLY_FAILED',
+    });
+  checkedHeader(summary.header);
+  if (
+    typeof logId === 'string' &&
+    [summary.format, index, journalBytes, resultBytes, forgottenIndex].every(
+      Number.isSafeInteger,
+    ) &&
+    Array.isArray(sums) &&
+    sums.every((pair) => Array.isArray(pair) && Number.isInteger(pair[1]))
+  )
+    return summary;
+  throw new MalformedBytesError('the summary of a database is not valid');
+}
+
+/** @throws MalformedBytesError */
+export function decodeResults(bytes: Uint8Array): readonly StoredResult[] {
+  return decode(resultsCodec, bytes);
+}
+
+function firstSummary(logId: string): Summary {
+  const counts = { journalBytes: 0, resultBytes: 0, forgottenIndex: 0 };
+  return { format, logId, index: 0, header: firstHeader(), sums: [], ...counts };
+}
+
+function keyedTable(name: string, columns: readonly string[]): Table {
+  const identity = columns.slice(0, 2);
+  return { name, columns, identity, order: identity.join(), key: 'key' };
+}
+
+function journalTable(connection: Connection, summary: Summary): JournalTable {
+  return {
+    get byteCount() {
+      return summary.journalBytes;
+    },
+    append(added) {
+      const bytes = recordBytes(added);
+      connection
+        .own('INSERT INTO _kommander_journal VALUES (?, ?, ?, ?)')
+        .run(added.position, added.key, bytes, JSON.stringify(added));
+      summary.journalBytes += bytes;
+    },
+    *after(position) {
+      // A statement of its own lets iterations overlap.
+      const statement = connection.raw.prepare(
+        'SELECT json FROM _kommander_journal WHERE position > ? ORDER BY position, key',
+      );
+      for (const { json } of rowsOf(statement, position))
+        yield JSON.parse(json as string) as JournalRecord;
+    },
+    dropThrough(position) {
+      const rows = 'FROM _kommander_journal WHERE position <= ?';
+      const dropped = connection.own(`SELECT total(bytes) AS bytes ${rows}`).get(position);
+      connection.own(`DELETE ${rows}`).run(position);
+      summary.journalBytes -= dropped?.bytes as number;
+    },
+  };
+}

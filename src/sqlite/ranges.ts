@@ -1,0 +1,72 @@
+// Copies and deletes the rows of a range of keys, a few at a time. Both keep the order of each
+// key's rows. Foreign keys must be off.
+
+import type { SQLInputValue } from 'node:sqlite';
+import type { KeyRange } from '../ports/state-machine.ts';
+import { type Connection, rowsOf } from './connection.ts';
+import type { Table } from './schema.ts';
+import { quoted } from './sql.ts';
+
+export interface Move {
+  readonly connection: Connection;
+  readonly tables: readonly Table[];
+  readonly range: KeyRange;
+  /** Lets other work run. */
+  readonly giveWay: () => Promise<void>;
+}
+
+const rowsPerTurn = 512;
+
+/** Deletes the rows in the range. */
+export function deleteRows(move: Move): Promise<void> {
+  return forRows(move, 'main', ({ name }) => `DELETE FROM main.${quoted(name)}`);
+}
+
+/** Adds the rows in the range from the database that is attached as `source`, with new rowids. */
+export function copyRows(move: Move): Promise<void> {
+  return forRows(move, 'source', ({ name, columns }) => {
+    const [table, list] = [quoted(name), columns.join()];
+    return `INSERT OR ABORT INTO main.${table} (${list}) SELECT ${list} FROM source.${table}`;
+  });
+}
+
+/** Runs `work` without the application's triggers: a row that moves is neither new nor gone. */
+export async function withoutTriggers(
+  { raw }: Connection,
+  work: () => Promise<void>,
+): Promise<void> {
+  const triggers = raw
+    .prepare("SELECT name, sql FROM main.sqlite_schema WHERE type = 'trigger' ORDER BY rowid")
+    .all();
+  for (const { name } of triggers) raw.exec(`DROP TRIGGER main.${quoted(name as string)}`);
+  await work();
+  for (const { sql } of triggers) raw.exec(sql as string);
+}
+
+async function forRows(
+  { connection, tables, range, giveWay }: Move,
+  database: string,
+  actionOf: (table: Table) => string,
+): Promise<void> {
+  let count = 0;
+  for (const table of tables) {
+    const { name, key, identity, order } = table;
+    if (key === undefined) throw new Error(`the table "${name}" has no key in this version`);
+    // As JSON, a text keeps its NUL characters in every version of Node.js.
+    const rows = connection.raw.prepare(
+      `SELECT json_quote(coalesce(CAST(${key} AS TEXT), '')), ${identity.join()}
+        FROM ${database}.${quoted(name)} ORDER BY ${order}`,
+    );
+    rows.setReadBigInts(true);
+    rows.setReturnArrays(true);
+    const action = connection.raw.prepare(
+      `${actionOf(table)} WHERE ${identity.map((column) => `${column} = ?`).join(' AND ')}`,
+    );
+    for (const row of rowsOf(rows)) {
+      const [text, ...values] = row as unknown as [string, ...SQLInputValue[]];
+      if (range.has(JSON.parse(text) as string) && action.run(...values).changes !== 1)
+        throw new Error(`a primary key of "${name}" has a text that is not valid`);
+      if (++count % rowsPerTurn === 0) await giveWay();
+    }
+  }
+}

@@ -1,0 +1,249 @@
+// What a version's schema makes of a database: its tables, the rules that let them be split and
+// merged, and the migrations that must lead to it.
+
+import { FreeKommanderError, invalidOption } from '../base/errors.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
+import { type Sources, type Storage, storageOf } from '../typed/service/store.ts';
+import {
+  type Version,
+  type Versions,
+  versionAt,
+  versionsBetween,
+} from '../typed/service/versions.ts';
+import type { Database, SqliteOptions } from './api.ts';
+import { Connection } from './connection.ts';
+import { databaseOf } from './database.ts';
+import { normalized, ownPrefix, quoted } from './sql.ts';
+
+/** A checked argument of `sqlite`. */
+export interface Schema {
+  readonly sql: string;
+  readonly definitions: Definitions;
+  readonly tables: readonly Table[];
+}
+
+export interface SqliteStorage extends Storage {
+  readonly schema: Schema;
+}
+
+/** The `CREATE` statement of each table, index, view and trigger, by its name in lower case. */
+type Definitions = ReadonlyMap<string, string>;
+
+/** An ordinary table. All names of columns are quoted. */
+export interface Table {
+  readonly name: string;
+  /** Without generated columns. */
+  readonly columns: readonly string[];
+  /** The columns that identify a row: the rowid, or else the primary key. */
+  readonly identity: readonly string[];
+  /** The terms of `ORDER BY` for the order in which the rows are stored. */
+  readonly order: string;
+  readonly key: string | undefined;
+}
+
+export const rowid = '_rowid_';
+
+const trialSources: Sources = { key: '', timeMs: 0, random: () => 0 };
+
+/** @throws INVALID_OPTION */
+export function checkedSchema({ schema: sql, keys }: SqliteOptions): Schema {
+  const connection = new Connection(':memory:');
+  try {
+    try {
+      define(connection, sql, trialSources);
+    } catch (error) {
+      throw invalidOption('schema', `of sqlite() is not valid: ${reasonOf(error)}`);
+    }
+    if (keys !== undefined) checkKeys(connection, keys);
+    return { sql, definitions: definitionsIn(connection), tables: tablesIn(connection, keys) };
+  } finally {
+    connection.close();
+  }
+}
+
+export function schemaOf({ definition }: Version): Schema {
+  return (storageOf(definition) as SqliteStorage).schema;
+}
+
+/** Runs the newest migration on an empty database of the version before. @throws INVALID_OPTION */
+export function checkMigration(versions: Versions): void {
+  const { newest, oldest } = versions;
+  if (newest === oldest) return;
+  const connection = new Connection(':memory:');
+  try {
+    connection.raw.exec('PRAGMA foreign_keys = OFF');
+    migrate(connection, versions, { from: 0, to: newest.number - 1, sources: trialSources });
+    const steps = { from: newest.number - 1, to: newest.number, sources: trialSources };
+    migrate(connection, versions, steps);
+  } catch (error) {
+    throw invalidOption(
+      'migrate',
+      `of version ${newest.number} fails on trial: ${reasonOf(error)}`,
+    );
+  } finally {
+    connection.close();
+  }
+}
+
+/**
+ * Brings the tables from one version to a later one. Foreign keys must be off, so that a table can
+ * be rebuilt; they are checked at the end.
+ */
+export function migrate(
+  connection: Connection,
+  versions: Versions,
+  { from, to, sources }: { readonly from: number; readonly to: number; readonly sources: Sources },
+): void {
+  if (from === 0) {
+    define(connection, schemaOf(versionAt(versions, to)).sql, sources);
+    return;
+  }
+  for (const version of versionsBetween(versions, from, to)) {
+    define(connection, version.definition.migrate ?? '', sources);
+    const difference = differenceFrom(connection, version);
+    if (difference !== undefined) throw new Error(`after migrate, the database ${difference}`);
+  }
+}
+
+/** @throws APPLY_FAILED the database is in another version, or the schema was changed in place */
+export function checkStored(connection: Connection, versions: Versions, number: number): void {
+  const difference = number && differenceFrom(connection, versionAt(versions, number));
+  if (typeof difference !== 'string') return;
+  throw new FreeKommanderError(
+    `the database ${connection.path} ${difference}; put the schema of version ${number} back, make the change in a new version, and restart the node. Nothing is lost`,
+    { code: 'APPLY_FAILED' },
+  );
+}
+
+function define(
+  connection: Connection,
+  step: string | ((database: Database) => unknown),
+  sources: Sources,
+): void {
+  const database = databaseOf(() => connection);
+  connection.within({ role: 'migration', sources }, () =>
+    typeof step === 'string' ? database.exec(step) : step(database),
+  );
+  const [temporary] = rows<Named>(connection, 'SELECT name FROM temp.sqlite_schema');
+  if (temporary !== undefined)
+    throw new Error(`"${temporary.name}" is temporary, and would be gone after a restart`);
+  const orphan = connection.raw.prepare('SELECT "table" FROM pragma_foreign_key_check').get();
+  if (orphan !== undefined)
+    throw new Error(`a row of "${String(orphan.table)}" violates a foreign key`);
+}
+
+function differenceFrom(connection: Connection, version: Version): string | undefined {
+  const found = definitionsIn(connection);
+  const { definitions } = schemaOf(version);
+  for (const name of new Set([...definitions.keys(), ...found.keys()])) {
+    const [has, wanted] = [found.get(name), definitions.get(name)];
+    if (has !== undefined && wanted !== undefined && normalized(has) === normalized(wanted))
+      continue;
+    const shown = (sql?: string): string => (sql === undefined ? `no "${name}"` : `\`${sql}\``);
+    return `has ${shown(has)}, but the schema of version ${version.number} has ${shown(wanted)}`;
+  }
+  return undefined;
+}
+
+interface Named {
+  readonly name: string;
+}
+
+function rows<Row>({ raw }: Connection, sql: string, ...values: string[]): Row[] {
+  return raw.prepare(sql).all(...values) as Row[];
+}
+
+const ofApplication = `name NOT GLOB 'sqlite_*' AND name NOT GLOB '${ownPrefix}*'`;
+const tableList = `FROM pragma_table_list WHERE schema = 'main' AND ${ofApplication}`;
+
+/** The tables behind a virtual table are left out, because they depend on the version of SQLite. */
+function definitionsIn(connection: Connection): Definitions {
+  const found = rows<Named & { readonly sql: string }>(
+    connection,
+    `SELECT lower(name) AS name, sql FROM main.sqlite_schema WHERE ${ofApplication}
+      AND name NOT IN (SELECT name ${tableList} AND type = 'shadow')`,
+  );
+  return new Map(found.map(({ name, sql }) => [name, sql]));
+}
+
+function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Table[] {
+  const sql = `SELECT name, wr ${tableList} AND type = 'table' ORDER BY lower(name)`;
+  return rows<Named & { readonly wr: number }>(connection, sql).map(({ name, wr }) => {
+    const primary = rows<Named & { readonly coll: string; readonly desc: number }>(
+      connection,
+      `SELECT part.* FROM pragma_index_list(?) list, pragma_index_xinfo(list.name) part
+        WHERE origin = 'pk' AND key ORDER BY seqno`,
+      name,
+    );
+    const terms = primary.map(
+      (part) => `${quoted(part.name)} COLLATE ${quoted(part.coll)}${part.desc ? ' DESC' : ''}`,
+    );
+    return {
+      name,
+      columns: columnsOf(connection, name).map((column) => quoted(column.name)),
+      identity: wr ? primary.map((part) => quoted(part.name)) : [rowid],
+      order: wr ? terms.join() : rowid,
+      key: Object.hasOwn(keys, name) ? quoted(keys[name] as string) : undefined,
+    };
+  });
+}
+
+function columnsOf(connection: Connection, table: string): (Named & { readonly pk: number })[] {
+  return rows(connection, 'SELECT name, pk FROM pragma_table_info(?)', table);
+}
+
+/** With these rules, rows of different keys neither collide in a merge nor need each other. */
+function checkKeys(connection: Connection, keys: Readonly<Record<string, string>>): void {
+  const mistake = (problem: string): Error => invalidOption('keys', `of sqlite() ${problem}`);
+  const sql = `SELECT name, type ${tableList} AND type IN ('table', 'virtual')`;
+  const tables = rows<Named & { readonly type: string }>(connection, sql);
+  const unknown = Object.keys(keys).find((name) => !tables.some((each) => each.name === name));
+  if (unknown !== undefined) throw mistake(`names "${unknown}", which is no table of the schema`);
+  for (const { name, type } of tables) {
+    if (type === 'virtual') throw mistake(`cannot divide the virtual table "${name}"`);
+    if (!Object.hasOwn(keys, name))
+      throw mistake(`lacks the table "${name}"; a split must know the key of every row`);
+  }
+  for (const [table, key] of Object.entries(keys)) {
+    const columns = columnsOf(connection, table);
+    if (!columns.some(({ name }) => name === key))
+      throw mistake(`names "${key}", which is no ordinary column of "${table}"`);
+    const loose = rows<Named>(
+      connection,
+      `SELECT name FROM pragma_index_list(?) list WHERE "unique" AND NOT EXISTS (SELECT 1
+        FROM pragma_index_xinfo(list.name) WHERE key AND name = ? AND coll = 'BINARY' COLLATE NOCASE)`,
+      table,
+      key,
+    );
+    const primary = columns.filter(({ pk }) => pk > 0).map(({ name }) => name);
+    if (loose.length > 0 || (primary.length > 0 && !primary.includes(key)))
+      throw mistake(
+        `needs "${key}", without a collation, in the primary key and every unique index of "${table}", as in PRIMARY KEY (${key}, id); otherwise rows could collide in a merge`,
+      );
+    const parent = looseParent(connection, keys, table);
+    if (parent !== undefined)
+      throw mistake(
+        `needs the foreign key from "${table}" to "${parent}" to pair their key columns; otherwise a split could separate the rows`,
+      );
+    if (rows(connection, `SELECT 1 FROM ${quoted(table)} LIMIT 1`).length > 0)
+      throw mistake(`needs "${table}" to begin empty, because every partition runs the schema`);
+  }
+}
+
+function looseParent(
+  connection: Connection,
+  keys: Readonly<Record<string, string>>,
+  table: string,
+): string | undefined {
+  const [loose] = rows<Named>(
+    connection,
+    `SELECT "table" AS name FROM pragma_foreign_key_list(?) pair GROUP BY id HAVING NOT max(
+      "from" = ? COLLATE NOCASE AND coalesce(
+        coalesce("to", (SELECT name FROM pragma_table_info(pair."table") WHERE pk = pair.seq + 1))
+        = (SELECT value FROM json_each(?) WHERE key = pair."table" COLLATE NOCASE) COLLATE NOCASE, 0))`,
+    table,
+    keys[table] as string,
+    JSON.stringify(keys),
+  );
+  return loose?.name;
+}

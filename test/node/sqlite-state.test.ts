@@ -1,0 +1,169 @@
+// States in SQLite on whole nodes: restarts, retries, snapshots, splits, merges, versions and
+// comparisons, and databases that do not belong to the node's log.
+
+import assert from 'node:assert/strict';
+import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import type { NodeOptions, ServiceHandle } from '../../src/index.ts';
+import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
+import { type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { pricedShows, shows } from '../support/sqlite-shows.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'kommander-states-'));
+after(() => rmSync(root, { recursive: true }));
+
+interface Fixture extends NodeCluster {
+  directoryOf(nodeId: string): string;
+  start(nodeId: string, settings?: Partial<NodeOptions>): Promise<unknown>;
+  at(nodeId: string): ServiceHandle<typeof shows>;
+}
+
+async function opened(nodes: number, settings: Partial<NodeOptions> = {}): Promise<Fixture> {
+  const cluster = nodeCluster({ nodes, settings: { stateMachine: shows, ...settings } });
+  const directory = mkdtempSync(join(root, 'cluster-'));
+  const directoryOf = (nodeId: string): string => join(directory, nodeId);
+  const start: Fixture['start'] = (nodeId, own) =>
+    cluster.open(nodeId, { stateDirectory: directoryOf(nodeId), ...own });
+  for (const nodeId of cluster.nodeIds) await start(nodeId);
+  await cluster.leader();
+  const at: Fixture['at'] = (nodeId) => cluster.node(nodeId).service(shows);
+  return Object.assign(cluster, { directoryOf, start, at });
+}
+
+async function assertEqualReplicas(cluster: NodeCluster, partitionId = 1): Promise<void> {
+  await cluster.converge(partitionId);
+  const { outcome } = await cluster.drive(cluster.node('a').verify(partitionId));
+  assert.equal(outcome, 'equal');
+}
+
+const names = Array.from({ length: 12 }, (_, at) => `show ${at}`);
+
+async function fill({ drive, at }: Fixture): Promise<void> {
+  await drive(Promise.all(names.map((show) => at('a').open(show))));
+  for (const seats of [3, 1, 2])
+    await drive(Promise.all(names.map((show) => at('a').book({ show, seats }))));
+}
+
+test('without a directory, a test has temporary databases that checkpoints store', async () => {
+  await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: shows } });
+  await cluster.openAll();
+  await cluster.drive(cluster.node('a').service(shows).open('hamlet'));
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  const node = await cluster.restart('a');
+  assert.equal((await cluster.drive(node.service(shows).show('hamlet'))).free, 100);
+});
+
+test('a restart applies nothing twice, and a retry gets its result or refusal', async () => {
+  await using cluster = await opened(1);
+  const { drive, at } = cluster;
+  await drive(at('a').open('hamlet'));
+  const book = (seats: number) =>
+    drive(at('a').book.attempt({ show: 'hamlet', seats }, { idempotencyKey: `${seats}` }));
+  const first = [await book(1)];
+  await drive(cluster.node('a').checkpoint(1));
+  first.push(await book(2), await book(13));
+  assert.deepEqual(first, [
+    { refusal: undefined, result: { free: 99 } },
+    { refusal: undefined, result: { free: 97 } },
+    { refusal: 'UNLUCKY', details: { seats: 13 } },
+  ]);
+  for (const stop of [cluster.crash, cluster.close]) {
+    await stop('a');
+    await cluster.start('a');
+    assert.deepEqual([await book(1), await book(2), await book(13)], first);
+    assert.deepEqual((await drive(at('a').show('hamlet'))).seats, [1, 2]);
+  }
+});
+
+test('a replica that is far behind gets the database, and equals the others', async () => {
+  await using cluster = await opened(3, { trailingEntries: 0 });
+  await cluster.makeLeader('a');
+  await cluster.close('c');
+  await fill(cluster);
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(3_000);
+  let restoredCount = 0;
+  await cluster.start('c', { listeners: { snapshotRestored: () => restoredCount++ } });
+  await cluster.drive(cluster.at('c').book({ show: 'show 1', seats: 1 }));
+  await assertEqualReplicas(cluster);
+  assert.ok(restoredCount > 0);
+  await cluster.close('c');
+  await cluster.start('c');
+  await assertEqualReplicas(cluster);
+});
+
+test('rows and timers follow their keys through a split, a merge and restarts', async () => {
+  await using cluster = await opened(3);
+  const { drive, at } = cluster;
+  await fill(cluster);
+  await drive(Promise.all(names.map((show) => at('a').later({ show, seats: 4 }))));
+  const expect = async (seats: readonly number[], partitionIds: number[]): Promise<void> => {
+    await cluster.close('b');
+    await cluster.start('b');
+    const free = seats.reduce((rest, each) => rest - each, 100);
+    for (const id of names) assert.deepEqual(await drive(at('b').show(id)), { id, free, seats });
+    assert.equal(await drive(at('b').count()), names.length);
+    for (const id of partitionIds) await assertEqualReplicas(cluster, id);
+  };
+  await drive(cluster.node('a').splitPartition(1));
+  await expect([3, 1, 2], [1, 2]);
+  await drive(Promise.all(names.map((show) => at('c').book({ show, seats: 1 }))));
+  await drive(cluster.node('a').mergePartitions(2, 1));
+  await expect([3, 1, 2, 1], [1]);
+  await cluster.run(20_000);
+  await expect([3, 1, 2, 1, 4], [1]);
+  await cluster.close('c');
+  assert.deepEqual(readdirSync(cluster.directoryOf('c')), ['partition-1.sqlite']);
+});
+
+test('all replicas migrate in a rolling deployment', async () => {
+  await using cluster = await opened(3);
+  await fill(cluster);
+  for (const nodeId of cluster.nodeIds) {
+    await cluster.close(nodeId);
+    await cluster.start(nodeId, { stateMachine: pricedShows });
+  }
+  await cluster.run(2_000);
+  const show = await cluster.drive(cluster.node('b').service(pricedShows).show('show 1'));
+  assert.deepEqual(show, { id: 'show 1', free: 94, price: 10, seats: [3, 1, 2] });
+  await assertEqualReplicas(cluster);
+  await cluster.close('c');
+  await cluster.start('c');
+  const { stopped } = cluster.node('c').status().partitions[1] ?? {};
+  assert.match(JSON.stringify(stopped), /deploy the newer code/);
+});
+
+test('a comparison names the table that was changed from outside', async () => {
+  await using cluster = await opened(3);
+  await fill(cluster);
+  await cluster.converge();
+  const outside = new (loadSqlite().DatabaseSync)(
+    join(cluster.directoryOf('c'), 'partition-1.sqlite'),
+  );
+  outside.exec('UPDATE bookings SET seats = 7 WHERE rowid = 5');
+  outside.close();
+  const { outcome, partitions } = await cluster.drive(cluster.node('a').verify(1));
+  assert.deepEqual([outcome, partitions[0]?.path], ['different', '$.bookings']);
+});
+
+test('a database of another log is refused and left alone, and a lost one is noticed', async () => {
+  await using first = await opened(1);
+  await using second = await opened(1, { seed: 77 });
+  for (const cluster of [first, second]) {
+    await fill(cluster);
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.close('a');
+  }
+  const refusal = { code: 'APPLY_FAILED', message: /belongs to another log/ };
+  await assert.rejects(second.start('a', { stateDirectory: first.directoryOf('a') }), refusal);
+  await using wiped = nodeCluster({ nodes: 1, seed: 2, settings: { stateMachine: shows } });
+  await assert.rejects(wiped.open('a', { stateDirectory: first.directoryOf('a') }), refusal);
+
+  const moved = `${first.directoryOf('a')}-moved`;
+  cpSync(first.directoryOf('a'), moved, { recursive: true });
+  await assert.rejects(first.start('a', { stateDirectory: join(root, 'none') }), /store was lost/);
+  await first.start('a', { stateDirectory: moved });
+  assert.equal(await first.drive(first.at('a').count()), names.length);
+});
