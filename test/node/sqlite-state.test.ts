@@ -110,7 +110,7 @@ test('rows and timers follow their keys through a split, a merge and restarts', 
   await drive(cluster.node('a').splitPartition(1));
   await expect([3, 1, 2], [1, 2]);
   await drive(Promise.all(names.map((show) => at('c').book({ show, seats: 1 }))));
-  await drive(cluster.node('a').mergePartitions(2, 1));
+  await drive(cluster.node('a').mergePartitions(1, 2));
   await expect([3, 1, 2, 1], [1]);
   await cluster.run(20_000);
   await expect([3, 1, 2, 1, 4], [1]);
