@@ -1,8 +1,8 @@
 // What does each convenience add to a write? The CPU time of one write, with three nodes in this
 // process, in memory, and the callers on the leader. `raw` gives 100 bytes to a machine that only
 // counts. The others put 100 bytes of JSON into a map of a typed machine: by partition, by key, by
-// key with `retry`, and as a command of a service, which is routed and retried too. The cases take turns, and each reports its median. It fails if a goal is
-// missed.
+// key with `retry`, and as a command of a service, which is routed and retried too. The cases take
+// turns, and each reports its median. It fails if a goal is missed.
 //
 //   npm run bench -- commands [--cases raw,typed,routed,retried,service] [--in-flight 512] [--writes 50000] [--repeat 7]
 
@@ -122,7 +122,9 @@ async function openLeader(
   );
 }
 
-/** @returns microseconds of CPU time per write, those of the garbage collector's threads included */
+/**
+ * @returns microseconds of CPU time per write, those of the garbage collector's threads included
+ */
 async function measure(write: (key: string) => Promise<unknown>): Promise<number> {
   const usage = process.cpuUsage();
   let count = 0;

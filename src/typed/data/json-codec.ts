@@ -93,7 +93,10 @@ function flawIn(value: unknown, depth: number): Flaw | undefined {
   return undefined;
 }
 
-/** A quicker `flawIn` for the result of `JSON.parse`, which can be too deep or have too large numbers. */
+/**
+ * A quicker `flawIn` for the result of `JSON.parse`, which can be too deep or have too large
+ * numbers.
+ */
 function isSoundParsed(value: unknown, depth: number): boolean {
   if (typeof value !== 'object' || value === null)
     return typeof value !== 'number' || Number.isFinite(value);

@@ -215,8 +215,8 @@ function forget(ledger: Ledger, receipt: Receipt): void {
 }
 
 /**
- * Frees a quarter of the budget at once, because each call visits every receipt. Results are weighed
- * one by one, because those of a group belong to different callers.
+ * Frees a quarter of the budget at once, because each call visits every receipt. Results are
+ * weighed one by one, because those of a group belong to different callers.
  */
 function dropResults(ledger: Ledger): void {
   const weighed = receiptsOf(ledger).flatMap((receipt) =>

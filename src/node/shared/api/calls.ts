@@ -61,8 +61,8 @@ export interface WriteOptions extends ReplicateOptions {
   /**
    * With `idempotencyKey` and a key: the write takes effect only while the key's partition has this
    * `rangeVersion`, so a list may have other keys of that range. Later a repetition still gets the
-   * first result. If there is none, it fails with PARTITION_MOVED and `details.rangeVersion`: then no
-   * call with this version has had an effect, or ever will.
+   * first result. If there is none, it fails with PARTITION_MOVED and `details.rangeVersion`: then
+   * no call with this version has had an effect, or ever will.
    */
   readonly ifRangeVersion?: number;
   /** If false, the entries are replicated as with `retry`, but wait for `commit` of the ticket. */

@@ -38,8 +38,8 @@ export function leaderHints(
 }
 
 /**
- * The range of each partition as text, and its version. The result is the same object for as long as the node has
- * the same map.
+ * The range of each partition as text, and its version. The result is the same object for as long
+ * as the node has the same map.
  */
 export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, KnownRange> {
   const known = rangesByNode.get(node);
