@@ -47,7 +47,7 @@ export async function opened(
 ): Promise<NodeCluster & { addAll(this: void, times?: number): Promise<void> }> {
   const cluster = nodeCluster({ ...options, settings: { stateMachine: machine, ...settings } });
   await cluster.openAll();
-  await cluster.leader();
+  for (let id = 1; id <= (options.partitions ?? 1); id++) await cluster.leader(id);
   return Object.assign(cluster, {
     async addAll(times = 1) {
       const { add } = cluster.node('a').service(machine);

@@ -23,6 +23,7 @@ import { restTransport } from '../../src/transport/rest.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { counted, countersOf, follow, keys, tally } from '../support/counters.ts';
 import { addToAll, countsOf, namesIn, ones } from '../support/named-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';
 import { until } from '../support/until.ts';
@@ -282,4 +283,17 @@ test('named machines get their partitions, are split, and keep their states over
   await using second = await named();
   assert.deepEqual(await countsOf(second, ones), [1]);
   assert.equal(await second.route('key 1', ones).read((state) => state.get('key 1')), 1);
+});
+
+test('a subscription follows a split, and a consumer is listed', async () => {
+  const counters = countersOf();
+  await using other = await open({ wal: memoryWal(), stateMachine: counters });
+  const { items } = follow(other.subscribe(counters, { consumer: 'mails' }));
+  const addAll = () => Promise.all(keys.map((key) => other.service(counters).add(key)));
+  await addAll();
+  await other.splitPartition(1);
+  await addAll();
+  await until(() => items.length === 2 * keys.length);
+  assert.deepEqual(tally(items), counted(1, 2));
+  assert.equal((await other.consumers(counters))[0]?.name, 'mails');
 });
