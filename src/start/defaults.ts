@@ -13,6 +13,7 @@ import { checkMembers, nodeOptionTable } from '../node/shared/options.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
 import { limitRepeats } from '../time/repeats.ts';
+import { stateFolderName } from '../wal/directory/store-directory.ts';
 import { directoryOptionTable, type StartOptions } from './options.ts';
 
 /** The id of a node that was given none. */
@@ -35,7 +36,7 @@ export async function withDefaults(given: StartOptions): Promise<NodeOptions> {
     wal: options.wal ?? (await import('../wal/durable.ts')).durableWal({ path, logger }),
     evidenceDirectory: options.evidenceDirectory ?? join(path, 'evidence'),
     ...(options.wal?.durable !== false && {
-      stateDirectory: options.stateDirectory ?? join(path, 'state'),
+      stateDirectory: options.stateDirectory ?? join(path, stateFolderName),
     }),
   };
 }

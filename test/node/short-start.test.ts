@@ -2,7 +2,6 @@
 // such a directory later. The nodes use real files and ports of this machine.
 
 import assert from 'node:assert/strict';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import {
@@ -17,6 +16,7 @@ import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { shows } from '../support/sqlite-shows.ts';
 import { newDirectory } from '../support/stored-directory.ts';
 import { until } from '../support/until.ts';
 
@@ -97,12 +97,14 @@ test('the offline commands work on the directory, and a backup comes back under 
   const [data, backup, converted, restored] = ['data', 'backup', 'converted', 'restored'].map(
     (name) => join(root, name),
   ) as [string, string, string, string];
-  const node = await open(t, { data });
+  // After a checkpoint, only the database in the directory has the state of this service.
+  const both = { machines: { counter, shows }, trailingEntries: 0 };
+  const node = await open(t, { data, ...both });
   await add(node, 5);
+  await node.service(shows).open('hamlet');
+  await node.checkpoint(node.partitionOf('hamlet', shows));
   await saveBackup(node.backup(), backup);
   await node.close();
-  await mkdir(join(data, 'state'));
-  await writeFile(join(data, 'state', 'database'), 'rows');
   const [a = ''] = await endpoints(1);
   for (const words of [
     ['wal', 'inspect', data],
@@ -113,10 +115,10 @@ test('the offline commands work on the directory, and a backup comes back under 
     const { code, stderr } = await runCommand(words);
     assert.equal(code, 0, stderr);
   }
-  assert.equal(await readFile(join(converted, 'state', 'database'), 'utf8'), 'rows');
   for (const options of [{ data: converted }, { data: restored, nodeId: 'a', members: { a } }]) {
-    const copy = await open(t, options);
+    const copy = await open(t, { ...options, ...both });
     assert.equal(await add(copy, 1), 6);
+    assert.equal(await copy.service(shows).count(), 1);
     await copy.close();
   }
 });

@@ -1,6 +1,7 @@
 // Looks at the states of machines under test, and says where two of them differ.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
+import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { instanceOf } from '../../typed/machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
@@ -18,11 +19,18 @@ const depthMax = 64;
 /** Bytes that are shown on each side of the first one that differs. */
 const excerptBytes = 30;
 
-/** Machines that are compared by their snapshots, if they have any. */
+/**
+ * Machines that are compared by their snapshots, if they have any. Equal databases have different
+ * files, so those are compared by their digests.
+ */
 export function specimenOf(machine: () => StateMachine): Specimen {
   return {
     machine,
-    state: async (each) => new Uint8Array(await bytesOfSnapshot((await each.snapshot?.()) ?? [])),
+    async state(each) {
+      if (instanceOf(each)?.store === undefined)
+        return new Uint8Array(await bytesOfSnapshot((await each.snapshot?.()) ?? []));
+      return { databaseChecksum: crc32(await bytesOfSnapshot((await each.stateDigest?.()) ?? [])) };
+    },
   };
 }
 

@@ -8,11 +8,13 @@ import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.
 import type { LogIndex } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { OwnStore } from '../../../typed/instance.ts';
 import { instanceOf, type Machine } from '../../../typed/machine.ts';
 import { commandType } from '../../../typed/service/formats.ts';
 import type { Operation } from '../../../typed/service/operations.ts';
 import { parsed } from '../../../typed/service/schema.ts';
 import type { GivenOf, Service } from '../../../typed/service/service.ts';
+import { storageOf } from '../../../typed/service/store.ts';
 import { findChangingRead, findWritingRead, type Read } from '../../determinism/changing-reads.ts';
 import { dependenceText, findDependence, type Replay } from '../../determinism/dependence.ts';
 import { differenceOf, type Specimen, shown, specimenOf } from '../../determinism/differences.ts';
@@ -60,13 +62,34 @@ export async function checkMachine<State, Command, Result, Queries>(
   if (typeof machine !== 'function' || machine.definition === undefined)
     throw badArgument('machine', 'it is not a result of defineMachine');
   const definition = machine.definition as unknown as AnyDefinition;
-  const queries = definition.queries ?? {};
-  checkArguments(check, queries);
-  const specimen = specimenOf(() => machine(1));
+  checkArguments(check, definition.queries ?? {});
   const commands = check.commands.map((command, at): CommittedEntry => {
     const place = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
     return { ...place, ...machine.encode(command), restored: false };
   });
+  const stores: OwnStore[] = [];
+  const specimen = specimenOf(() => {
+    const replica = machine(1);
+    const store = instanceOf(replica)?.store;
+    if (store !== undefined) stores.push(store);
+    return replica;
+  });
+  try {
+    await checkReplicas(specimen, { definition, check: check as AnyCheck, commands });
+  } finally {
+    for (const store of stores) await store.close();
+  }
+}
+
+interface Trial {
+  readonly definition: AnyDefinition;
+  readonly check: AnyCheck;
+  /** The entries of the check's commands. */
+  readonly commands: readonly CommittedEntry[];
+}
+
+async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
+  const { definition, check, commands } = trial;
   const entries = await withFirings(specimen.machine(), commands);
   const replay: Replay = {
     entries: () => entries.map((entry) => ({ ...entry, data: new Uint8Array(entry.data) })),
@@ -80,7 +103,9 @@ export async function checkMachine<State, Command, Result, Queries>(
   // the state.
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
-  await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
+  // A database refuses the writes of queries, and undoes a command that fails.
+  if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, () => []);
+  await checkSteps(specimen, replay, (entry) => readsOf(check, definition.queries ?? {}, entry));
   const mistake = await findLateRefusal(definition, () => replay.entries());
   if (mistake !== undefined) assert.fail(mistake);
 }

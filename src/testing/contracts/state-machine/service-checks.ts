@@ -12,7 +12,6 @@ import { defineMachine } from '../../../typed/machine.ts';
 import { Refused } from '../../../typed/service/context.ts';
 import { callType } from '../../../typed/service/formats.ts';
 import type { Operation } from '../../../typed/service/operations.ts';
-import { storageOf } from '../../../typed/service/store.ts';
 import { placeOf, shown } from '../../determinism/differences.ts';
 
 /** Entries that fire timers. A timer that sets itself again would never end. */
@@ -51,7 +50,7 @@ export async function findLateRefusal(
   definition: AnyDefinition,
   entries: () => readonly CommittedEntry[],
 ): Promise<string | undefined> {
-  if (definition.commands === undefined || storageOf(definition) !== undefined) return undefined;
+  if (definition.commands === undefined) return undefined;
   const failedRuns = new Map<string, number[]>();
   await applyWatched(definition, entries(), ({ name, number }) => () => {
     const numbers = failedRuns.get(name) ?? [];
