@@ -98,6 +98,17 @@ function limitLeaps(marks: Marks): void {
     noteDropped(marks.droppedEvents, leap, leap.through);
 }
 
+/** Forgets the leaps whose cursors have missed the event at `dropped`, even after further leaps. */
+export function forgetLeaps(marks: Marks, dropped: number): void {
+  const continued = new Set<number>();
+  const kept = marks.leaps.toReversed().filter(({ after, through }) => {
+    const isNeeded = through >= dropped || continued.has(through);
+    if (isNeeded) continued.add(after);
+    return isNeeded;
+  });
+  marks.leaps = kept.reverse();
+}
+
 export function noteDropped(dropped: Spans, range: SpanRange, position: number): void {
   update(dropped, range, (old) => old && Math.max(old, position));
 }

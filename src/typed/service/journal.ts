@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto';
 import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
-import { type Marks, nextPosition, noteDropped } from '../events/marks.ts';
+import { forgetLeaps, type Marks, nextPosition, noteDropped } from '../events/marks.ts';
 import { startOf } from '../events/pages.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
@@ -61,7 +61,7 @@ export function trimJournal({ header, journal }: ServiceStore, { definition }: V
   journal.dropThrough(through);
   noteDropped(marks.droppedEvents, allHashes, last.event);
   noteDropped(marks.droppedRefusals, allHashes, last.refusal);
-  marks.leaps = marks.leaps.filter((leap) => leap.through > last.event);
+  forgetLeaps(marks, last.event);
 }
 
 function boundsOf(given: JournalBounds = {}): Required<JournalBounds> {

@@ -11,6 +11,7 @@ import {
   unchecked,
 } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { serviceParts } from './support/service-model.ts';
@@ -22,6 +23,7 @@ const counters = {
   overtaken: 'subscribers whose records were dropped',
   consumed: 'events that the named consumer got',
   repeated: 'events that it got again',
+  sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
 
@@ -37,6 +39,23 @@ const inMemory: Keeping<Map<string, number>> = {
   definition: { initial: () => new Map(), keyed: true },
   add: (state, key) => state.set(key, (state.get(key) ?? 0) + 1).get(key) as number,
   all: (state) => [...state],
+};
+
+const inSqlite: Keeping<Database> = {
+  definition: {
+    initial: sqlite({
+      schema: 'CREATE TABLE counts (key TEXT PRIMARY KEY, count INTEGER)',
+      keys: { counts: 'key' },
+    }),
+  },
+  add(database, key) {
+    const sql = 'INSERT INTO counts VALUES (?, 1) ON CONFLICT DO UPDATE SET count = count + 1';
+    return database.get(`${sql} RETURNING count`, key)?.count as number;
+  },
+  all: (database) =>
+    database
+      .all<{ key: string; count: number }>('SELECT * FROM counts')
+      .map(({ key, count }) => [key, count]),
 };
 
 function countsOf<State extends object>(keeping: Keeping<State>, journal: JournalBounds) {
@@ -100,7 +119,9 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       { keptMs: 0, keptBytes: 0, bytesMax: roomy },
       { keptMs: 200, keptBytes: 512, bytesMax: 2_048 },
     ]);
-    const service = countsOf(inMemory, journal) as Counts;
+    const isInSqlite = run.random.below(3) === 0;
+    if (isInSqlite) run.count('sqlite');
+    const service = countsOf<object>(isInSqlite ? inSqlite : inMemory, journal);
     const world: World = { run, service, journal, consumed: new Map(), isConsumerGone: false };
     const subscribers = [
       subscriberOf('first'),
