@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
 import type { SnapshotData } from '../ports/state-machine.ts';
-import type { Instance } from '../typed/instance.ts';
+import { type Instance, storeFileName } from '../typed/instance.ts';
 import { backgroundDisk, type Disk, inlineDisk } from './disk.ts';
 
 export interface Files {
@@ -39,7 +39,7 @@ const abandoned = new FinalizationRegistry<string>((path) => {
 export function filesOf(instance: Instance<object>): Files {
   const { directory, isRealTime } = instance.home ?? {};
   if (directory !== undefined) {
-    const path = join(directory, `partition-${instance.partitionId}.sqlite`);
+    const path = join(directory, storeFileName(instance.partitionId ?? 0));
     const disk = isRealTime === true ? backgroundDisk : inlineDisk;
     return { path, scratchPath: `${path}.new`, isKept: true, disk };
   }

@@ -55,3 +55,8 @@ export interface StoreHome {
   /** The stores that may have open files. */
   readonly stores: Set<OwnStore>;
 }
+
+/** The file of a partition in `stateDirectory`. The names of its companions begin with this one. */
+export function storeFileName(partitionId: number): string {
+  return `partition-${partitionId}.sqlite`;
+}

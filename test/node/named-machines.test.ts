@@ -1,12 +1,15 @@
 // Several machines in a cluster, by name: their partitions, their keys, and their deployments.
 
 import assert from 'node:assert/strict';
+import { readdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { KeyRange } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
+import { folder } from '../support/backups.ts';
 import { journal } from '../support/journal.ts';
 import {
   addToAll,
@@ -290,7 +293,7 @@ test('a node that holds the data of stateMachine keeps the others from hiding it
   });
 });
 
-test('a renamed machine is refused, and an unused name can be removed', async () => {
+test('a renamed machine is refused, and an unused name can be removed', async (t) => {
   await using cluster = await namedCluster({ machines: { ones, tens } });
   await cluster.drive(addToAll(cluster.node('a'), tens));
   await assert.rejects(cluster.restart('a', { machines: { ones, dozens: tens } }), {
@@ -303,7 +306,16 @@ test('a renamed machine is refused, and an unused name can be removed', async ()
   await assert.rejects(remove('tens'), { code: 'PARTITION_REFUSED', message: /still runs/ });
   await assert.rejects(remove('ten'), { code: 'INVALID_ARGUMENT', message: /has ones, tens/ });
   await deploy(cluster, { machines: { ones } });
+  const stateDirectory = await folder(t);
+  for (const name of ['partition-3.sqlite', 'partition-3.sqlite-wal', 'partition-30.sqlite'])
+    await writeFile(join(stateDirectory, name), '');
+  const a = await cluster.restart('a', { machines: { ones }, stateDirectory });
+  const released = new Promise((resolve) => a.on('replicaReleased', resolve));
+  await cluster.run(3 * electionMs);
   await remove('tens');
+  await cluster.run(electionMs);
+  await released;
+  assert.deepEqual(await readdir(stateDirectory), ['partition-30.sqlite']);
   await cluster.run(3 * electionMs);
   assert.deepEqual(cluster.node('c').partitionIds(), [0, 2]);
   await deploy(cluster, { machines: { ones, tens } });

@@ -6,6 +6,7 @@ import { machineFailed } from '../apply/machine-failed.ts';
 import { dropLedger } from '../ledger/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { removeStoreFiles } from './store-files.ts';
 
 /** The replicas of this node that give and take a range. */
 export interface Sides {
@@ -75,6 +76,9 @@ export async function emptyMachine(replicas: Replicas, partition: Partition): Pr
   dropLedger(partition);
   await replaceRange(replicas, partition, { range: { fromHash: 0, endHash: hashEnd } });
   const fields = { partitionId: partition.id, isFinal: !replicas.partitions.has(partition.id) };
+  const { directory } = replicas.settings.storeHome;
+  if (fields.isFinal && partition.machine === undefined && directory !== undefined)
+    await removeStoreFiles(directory, partition.id);
   replicas.observe({ level: 'info', name: 'replica-released', fields });
   replicas.events.emit('replicaReleased', fields);
 }

@@ -1,0 +1,17 @@
+// Deletes the files of a typed machine's store when its partition is gone and no machine is left to
+// do so: a name is removed only after all nodes have been deployed without it.
+
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { storeFileName } from '../../../typed/instance.ts';
+
+export async function removeStoreFiles(directory: string, partitionId: PartitionId): Promise<void> {
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error;
+    return [];
+  });
+  const prefix = storeFileName(partitionId);
+  for (const name of names.filter((each) => each.startsWith(prefix)))
+    await rm(join(directory, name), { force: true });
+}
