@@ -93,6 +93,22 @@ export function joinBatch(
   return { result, leave };
 }
 
+/** Calls `join` once, at the last moment at which an attempt gets into the server's next batch. */
+export function beforeBatch(server: Server, join: () => void): void {
+  server.joining.add(join);
+  if (server.joining.size === 1) whenGateOpens(server, () => joinAll(server));
+}
+
+function joinAll({ joining }: Server): void {
+  const joins = [...joining];
+  joining.clear();
+  for (const join of joins) join();
+}
+
+function whenGateOpens(server: Server, callback: () => void): void {
+  void Promise.resolve(server.batchGate).then(() => afterTurn(callback));
+}
+
 function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
   const writes = operation.op === 'group' ? operation.writes : [operation];
   let bytes = 1_024;
@@ -119,14 +135,13 @@ function batchFor(batcher: Batcher, server: Server, { operation, credentials }: 
     sending: undefined,
   };
   batcher.gathering?.set(server, batch);
-  void Promise.resolve(server.batchGate).then(() =>
-    afterTurn(() => void sendBatch(batcher, batch)),
-  );
+  whenGateOpens(server, () => void sendBatch(batcher, batch));
   return batch;
 }
 
 /** Never rejects. */
 async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
+  joinAll(batch.server);
   if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
   batch.members = batch.members.filter(isWaiting);
   const isWorthwhile = batch.members.length > 1 || batch.members[0]?.operation.op === 'group';

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   broken,
   type Sent,
@@ -91,6 +92,20 @@ test('writes share a session within the limits of a group, and never a signal, t
   assert.equal(shapes(), '.,2 2');
 });
 
+test('a group takes writes for as long as its batch waits for the one before', async (t) => {
+  const { promise: answered, resolve: answer } = Promise.withResolvers<void>();
+  const slow: Step = (sent) => answered.then(() => answering()(sent));
+  const { puts, shapes } = await informed(t, [slow, answering()]);
+  const rounds = [];
+  for (let round = 0; round < 3; round++) {
+    rounds.push(puts([{}, {}]));
+    for (const _ of [1, 2, 3]) await nextTurn();
+  }
+  answer();
+  await Promise.all(rounds);
+  assert.equal(shapes(), '.,2 6');
+});
+
 test('the writes of a group that has had no effect go on alone', async (t) => {
   const steps = [
     answering({ moved: true }),
@@ -106,13 +121,14 @@ test('the writes of a group that has had no effect go on alone', async (t) => {
 });
 
 test('a group that may have had an effect is repeated as it is, also past an earlier release', async (t) => {
-  const steps = [
-    broken('ECONNRESET'),
-    refusing('INVALID_ARGUMENT', { argument: 'op' }),
-    answering(),
-  ];
-  const { puts, take, drive } = await informed(t, steps);
-  assert.ok((await drive(puts([{}, {}]))).every(({ status }) => status === 'fulfilled'));
+  const byServer: Readonly<Record<string, Step>> = {
+    a: broken('ECONNRESET'),
+    b: refusing('INVALID_ARGUMENT', { argument: 'op' }),
+  };
+  const { puts, take } = await informed(t, [
+    (sent) => (byServer[sent.server] ?? answering())(sent),
+  ]);
+  assert.ok((await puts([{}, {}])).every(({ status }) => status === 'fulfilled'));
   const groups = take()
     .flatMap(operationsOf)
     .filter(({ op }) => op === 'group');

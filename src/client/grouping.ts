@@ -1,18 +1,19 @@
-// Writes that begin in one turn of the event loop, for keys of one partition, make a group: one
+// Writes that would share a batch, for keys of one partition, make a group: one
 // call with one session, which the partition takes as one list. A group can take effect only in the
 // version of the range that it names. Once it is certain that it has had no effect and never will,
 // its writes go on alone.
 
+import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import type { CallOptions, Written } from './api.ts';
 import { checkedToken } from './arguments.ts';
 import type { Request } from './attempts.ts';
-import { unbatchedMs } from './batching.ts';
+import { beforeBatch, unbatchedMs } from './batching.ts';
 import { callServers } from './calling.ts';
 import { errorOf, type Fields } from './protocol/answers.ts';
 import { batchLimits, type GroupOutcome, type Operation } from './protocol/batch.ts';
-import { afterTurn, stopwatch } from './runtime.ts';
-import { forgetRange, type KnownRange, rangeOf } from './servers.ts';
+import { stopwatch } from './runtime.ts';
+import { forgetRange, type KnownRange, rangeOf, ranked } from './servers.ts';
 import { inSession, operationOf, type Write, type Writer, writeAlone } from './sessions.ts';
 
 /** Characters of the keys and values of a group, so that a batch has room for it. */
@@ -31,7 +32,7 @@ export function writeInGroup(writer: Writer, write: Write, limits: Limits): Prom
   if (range === undefined || operation === undefined) return writeAlone(writer, write, limits);
   const { key, value = '', valueBase64 = '' } = operation;
   const chars = key.length + value.length + valueBase64.length;
-  const group = groupFor(writer, range, { limits, chars });
+  const group = groupFor(writer, range, { key, limits, chars });
   group.chars += chars;
   return new Promise((resolve, reject) => {
     group.members.push(new Member(write, operation, resolve, reject));
@@ -74,7 +75,7 @@ const openGroups = new WeakMap<KnownRange, Group>();
 function groupFor(
   writer: Writer,
   range: KnownRange,
-  { limits, chars }: { readonly limits: Limits; readonly chars: number },
+  { key, limits, chars }: { readonly key: string; readonly limits: Limits; readonly chars: number },
 ): Group {
   const token = writer.token && checkedToken(writer.token);
   const open = openGroups.get(range);
@@ -89,7 +90,8 @@ function groupFor(
     return open;
   const group: Group = { range, limits, token, members: [], chars: 0 };
   openGroups.set(range, group);
-  afterTurn(() => void sendGroup(writer, group));
+  const server = must(ranked(writer.servers, key)[0], 'a client has a server');
+  beforeBatch(server, () => void sendGroup(writer, group));
   return group;
 }
 

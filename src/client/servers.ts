@@ -25,6 +25,8 @@ export interface Server {
   batchRefusalAgeMs?: () => number;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
+  /** What is to be called before the next batch is sent. */
+  readonly joining: Set<() => void>;
   /**
    * Empty if the server does not name its node; undefined until the server has answered for a key.
    */
@@ -53,7 +55,12 @@ export interface Servers {
 export function serversAt(urls: readonly string[]): Servers {
   const leaders = Array<string | undefined>(slotCount);
   return {
-    all: urls.map((url) => ({ url, origin: new URL(url).origin, heardCount: 0 })),
+    all: urls.map((url) => ({
+      url,
+      origin: new URL(url).origin,
+      heardCount: 0,
+      joining: new Set(),
+    })),
     leaders,
     hints: new Map(),
     ranges: Array<KnownRange | undefined>(slotCount),

@@ -119,7 +119,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a split, all writes of a group go to the owner of its first key.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
