@@ -75,7 +75,7 @@ export async function checkMachine<State, Command, Result, Queries>(
     return replica;
   });
   try {
-    await checkReplicas(specimen, { definition, check: check as AnyCheck, commands });
+    await checkReplicas(specimen, { definition, check, commands });
   } finally {
     for (const store of stores) await store.close();
   }
