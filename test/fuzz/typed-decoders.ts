@@ -1,5 +1,7 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
+import { evenSpans } from '../../src/base/hash-spans.ts';
+import { formatCursor, parseCursor } from '../../src/node/services/events/cursor.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
 import { jsonCodec } from '../../src/typed/data/json-codec.ts';
@@ -70,6 +72,23 @@ const calls = [[], [{ seats: 1 }], [state, 1]].map((inputs) => ({
 
 export const typedDecoders: readonly Decoder[] = [
   ...codecDecoders,
+  decoderOf({
+    ...facts,
+    name: 'subscription-cursor',
+    covers: ['node/services/events/cursor.ts#parseCursor', 'base/hash-spans.ts#readSpans'],
+    form: 'bytes',
+    samples: [
+      Buffer.from(
+        formatCursor({
+          positions: [{ endHash: 9, value: 300 }, ...evenSpans(1)],
+          origins: evenSpans(7),
+        }),
+        'base64url',
+      ),
+    ],
+    decode: (bytes) => parseCursor(Buffer.from(bytes).toString('base64url')),
+    throws: ['INVALID_OPTION'],
+  }),
   decoderOf({
     ...facts,
     name: 'service-call',

@@ -496,6 +496,22 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'partOf', beside: 'initialState', change: { condition: 'always' } }],
   },
   {
+    id: 'merged-journal-counts-on',
+    says: 'After a merge, the positions of the journal go on from those of the target.',
+    profile: 'ranges',
+    model: 'subscriptions',
+    seed: 1,
+    places: [{ function: 'mergedMarks', change: { replace: 'max', by: 'min' } }],
+  },
+  {
+    id: 'consumer-holds-nothing',
+    says: 'The journal drops events that a named consumer has not acknowledged.',
+    profile: 'quick',
+    model: 'subscriptions',
+    seed: 1,
+    places: [{ function: 'heldPosition', change: { returns: 'Infinity' } }],
+  },
+  {
     id: 'timer-fires-early',
     says: 'A step fires timers that are not due yet.',
     profile: 'quick',

@@ -54,7 +54,8 @@ export async function subscriptionSettings(
 ): Promise<SubscriptionSettings> {
   const scope = { owner: 'a subscription' };
   const options = settingsOf<SubscribeOptions>(table as never, checkedOptions(given), scope);
-  const { after, from = 'first', refusals = false, consumer, hold, leaseMs, signal } = options;
+  const after = options.after ?? undefined;
+  const { from = 'first', refusals = false, consumer, hold, leaseMs, signal } = options;
   const isFromState = typeof from !== 'string';
   if (consumer !== undefined && (hold !== undefined || isFromState || 'after' in Object(given)))
     throw invalidOption(

@@ -68,8 +68,8 @@ export type SubscriptionItem<
   | (Query extends unknown ? Item<'state', StatePart<Service['queries'][Query]>> : never);
 
 export interface SubscribeOptions<Refusals = boolean, Query = string, Input = unknown> {
-  /** The cursor of the last item that you have dealt with. */
-  readonly after?: string | undefined;
+  /** The cursor of the last item that you have dealt with; null counts as none. */
+  readonly after?: string | null | undefined;
   /**
    * Where to begin if there is no cursor, or the consumer is new: at the `first` event ever
    * (default), at the `oldest` that is kept, `now`, or with the answers of a query.
