@@ -4,6 +4,7 @@
 
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { standstillMsMax } from '../../../src/typed/service/time.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
@@ -14,6 +15,7 @@ const counters = {
   replaced: 'a pending timer was replaced',
   cancelled: 'a pending timer was cancelled',
   refused: 'a command set a timer and was then refused',
+  sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
 
@@ -46,6 +48,20 @@ const inMemory: Keeping<Map<string, Notes>> = {
   definition: { initial: () => new Map(), keyed: true },
   get: (state, key) => state.get(key),
   set: (state, key, notes) => state.set(key, notes),
+};
+
+const inSqlite: Keeping<Database> = {
+  definition: {
+    initial: sqlite({
+      schema: 'CREATE TABLE notes (key TEXT PRIMARY KEY, json TEXT) WITHOUT ROWID',
+      keys: { notes: 'key' },
+    }),
+  },
+  get(db, key) {
+    const row = db.get<{ json: string }>('SELECT json FROM notes WHERE key = ?', key);
+    return row && JSON.parse(row.json);
+  },
+  set: (db, key, notes) => db.run('REPLACE INTO notes VALUES (?, ?)', key, JSON.stringify(notes)),
 };
 
 function alarms<State extends object>(keeping: Keeping<State>) {
@@ -111,7 +127,9 @@ export const model: Model<StateMachine, keyof typeof counters> = {
   profiles: ['ranges', 'quick', 'snapshots', 'disk', 'pauses', 'idle', 'elastic', 'everything'],
   counters,
   begin(run) {
-    const service = alarms(inMemory);
+    const isInSqlite = run.settings.seed % 2 === 0;
+    if (isInSqlite) run.count('sqlite');
+    const service = alarms<object>(isInSqlite ? inSqlite : inMemory);
     let serial = 0;
     return {
       ...serviceParts(() => service),
