@@ -16,6 +16,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint, isMember } from '../../../raft/membership.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import { type Entry, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
 import { type Clients, checkAcknowledged, writeName } from '../clients/clients.ts';
 import {
@@ -209,7 +210,9 @@ function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): vo
 }
 
 async function stateText(machine: StateMachine | undefined): Promise<string | undefined> {
-  const source = await machine?.snapshot?.();
+  // Equal databases have different files.
+  const isDatabase = instanceOf(machine)?.store !== undefined;
+  const source = await (isDatabase ? machine?.stateDigest?.() : machine?.snapshot?.());
   if (source === undefined) return undefined;
   return Buffer.from(await bytesOfSnapshot(source)).toString('latin1');
 }

@@ -17,6 +17,7 @@ import type {
 } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { type MachineWork, machineOnDisk } from '../platform/machine-on-disk.ts';
 import type { MachineStore } from '../platform/machine-store.ts';
@@ -111,9 +112,13 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           },
         });
 
-  /** Splits and merges change a state without an entry, so there the tally compares instead. */
+  /**
+   * Splits and merges change a state without an entry, so there the tally compares instead. Equal
+   * databases have different files, and are compared by their digests at the end.
+   */
   function compareState(index: LogIndex, state: Uint8Array): void {
-    if (tally === undefined && !options.isAltered()) noteState(order, index, state);
+    const isDatabase = instanceOf(options.inner)?.store !== undefined;
+    if (tally === undefined && !isDatabase && !options.isAltered()) noteState(order, index, state);
   }
 
   async function pass(work: MachineWork): Promise<void> {
