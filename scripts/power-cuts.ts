@@ -16,16 +16,19 @@ import {
   makeCluster,
   playRound,
 } from '../test/power-cuts/rounds.ts';
+import { isStateProof } from '../test/power-cuts/sqlite-rounds.ts';
 import { build } from './bootstrap.mjs';
 
 const engines = ['segment', 'rocksdb', 'sqlite'];
 const usage = `npm run power-cuts -- [--engine NAME] [--rounds N] [--seed N] [--large] [--without-sync]
+                      [--sqlite-state]
 
   --engine NAME   ${engines.join(', ')} (default: one after the other)
   --rounds N      of each engine (default: 20)
   --seed N        decides moments, sizes and kinds of trouble (default: drawn)
   --large         every other value is large, so that the segment engine writes into holes
   --without-sync  the nodes believe that they sync, and do not (needs strace): writes must be lost
+  --sqlite-state  runs a service with its state in SQLite, on the segment engine, instead of the server
 
 The volumes lie in the directory for temporary files. Exit code 0: nothing was lost; 1: something was, or a node did not
 start; 2: wrong arguments; 77: this machine cannot do it.`;
@@ -46,7 +49,8 @@ if (args.help) {
     process.on(signal, () => process.exit(128 + constants.signals[signal]));
   }
   print(`seed ${args.seed}`);
-  for (const engine of args.engines) {
+  if (args.sqliteState && !(await isStateProof(args, print))) process.exitCode = exitCode.failed;
+  for (const engine of args.sqliteState ? [] : args.engines) {
     if (!(await isProof(engine))) process.exitCode = exitCode.failed;
   }
 }
@@ -139,6 +143,7 @@ interface Arguments {
   readonly seed: number;
   readonly large: boolean;
   readonly withoutSync: boolean;
+  readonly sqliteState: boolean;
   readonly help: boolean;
 }
 
@@ -151,6 +156,7 @@ function readArguments(): Arguments {
         seed: { type: 'string', default: String(Date.now() % 1_000_000) },
         large: { type: 'boolean', default: false },
         'without-sync': { type: 'boolean', default: false },
+        'sqlite-state': { type: 'boolean', default: false },
         help: { type: 'boolean', default: false },
       },
     });
@@ -158,12 +164,15 @@ function readArguments(): Arguments {
     if (engine !== undefined && !engines.includes(engine)) {
       throw new Error(`--engine: there is no "${engine}"; choose ${engines.join(', ')}`);
     }
+    if (values['sqlite-state'] && (engine !== undefined || values.large))
+      throw new Error('--sqlite-state: it has its own engine and sizes');
     return {
       engines: engine === undefined ? engines : [engine],
       rounds: wholeNumber('rounds', values.rounds, 1),
       seed: wholeNumber('seed', values.seed, 0),
       large: values.large,
       withoutSync: values['without-sync'],
+      sqliteState: values['sqlite-state'],
       help,
     };
   } catch (error) {

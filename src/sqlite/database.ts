@@ -32,7 +32,10 @@ export function databaseOf(current: () => Connection | undefined): Database {
       const prepared = connection.prepared(sql, connection.scope.role);
       const statement = reader(prepared, reading);
       const values = given.map(bound);
-      if (method === 'run') return { ...statement.run(...values) };
+      if (method === 'run') {
+        const { changes, lastInsertRowid } = statement.run(...values);
+        return { changes, lastInsertRowid };
+      }
       if (method === 'all') return statement.all(...values).map(plain);
       // A write that has given its first row may still violate a foreign key.
       const row =

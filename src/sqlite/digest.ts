@@ -12,7 +12,7 @@ import { rowid, type Table } from './schema.ts';
 import { ownPrefix, quoted } from './sql.ts';
 
 /** What one digest reads. The tables share it equally. */
-export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 } as const;
+export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 
 /** After this rowid, SQLite would choose rowids at random. */
 const lastRowid = 2n ** 63n - 1n;

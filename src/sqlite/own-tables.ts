@@ -37,7 +37,7 @@ export interface StoredResult {
 
 const format = 1;
 /** Beyond this, the oldest results are dropped although a restart may ask for them. */
-export const resultBytesMax = 67_108_864;
+export const resultLimits = { bytesMax: 67_108_864 };
 const resultsCodec = list(record<StoredResult>({ index: whole, bytes: block }), 2 ** 31);
 
 const definitions = `
@@ -113,9 +113,9 @@ export class OwnTables {
       'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
     );
     // Dropping a few rows with each batch spares the batch after a checkpoint a long pause.
-    for (let count = 0; count < 4 || summary.resultBytes > resultBytesMax; count++) {
+    for (let count = 0; count < 4 || summary.resultBytes > resultLimits.bytesMax; count++) {
       const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
-      if (row === undefined || (row.last > settledIndex && summary.resultBytes <= resultBytesMax))
+      if (row === undefined || (row.last > settledIndex && summary.resultBytes <= resultLimits.bytesMax))
         return;
       connection.own('DELETE FROM _kommander_results WHERE last_index = ?').run(row.last);
       summary.resultBytes -= row.bytes;

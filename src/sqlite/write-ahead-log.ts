@@ -13,7 +13,7 @@ export const walLimits = {
   usualBytes: 8_388_608,
   /** Beyond this, entries wait for the checkpoint, and so for a snapshot that delays it. */
   bytesMax: 1_073_741_824,
-} as const;
+};
 
 /** The passes of a checkpoint that run beside the writes, until one has copied few pages. */
 const passesMax = 8;

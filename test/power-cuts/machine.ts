@@ -123,7 +123,7 @@ export class Machine {
  * The calls return 0 and do nothing, from the moment on at which strace has taken hold of the
  * process.
  */
-function leaveSyncsOut(pid: number | undefined): void {
+export function leaveSyncsOut(pid: number | undefined): void {
   const calls = 'fsync,fdatasync';
   const flags = ['-e', `trace=${calls}`, '-e', `inject=${calls}:retval=0`];
   const tracer = spawn('strace', ['-f', '-qq', '-o', '/dev/null', ...flags, '-p', `${pid}`], {

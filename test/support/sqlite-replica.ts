@@ -1,0 +1,80 @@
+// One replica of a service with its state in SQLite, without a node.
+
+import { type CommittedEntry, command, query, type StateMachine } from '../../src/index.ts';
+import { encode } from '../../src/base/codec.ts';
+import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
+import type { Database } from '../../src/sqlite/index.ts';
+import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
+import { timestampAt } from '../../src/time/timestamp.ts';
+import { resultOf } from '../../src/typed/commands/outcome.ts';
+import { instanceOf } from '../../src/typed/machine.ts';
+import { encodeRequest } from '../../src/typed/service/formats.ts';
+import { dataCodec } from '../../src/typed/table/data-codec.ts';
+
+export const replicaTimeMs: number = Date.UTC(2030, 0, 2, 3, 4, 5, 678);
+
+interface Definition {
+  (): StateMachine;
+  encode(command: never): { readonly type: string; readonly data: Uint8Array };
+}
+
+type Work = (db: Database, input: never) => unknown;
+
+/** The functions that `commands` and `queries` run, because an entry cannot carry them. */
+const works: Work[] = [];
+const runWork = (db: Database, { at }: { readonly at: number; readonly key: string }): unknown =>
+  works[at]?.(db, undefined as never);
+
+/** Commands and queries that run any function. */
+export const anything = {
+  commands: { write: command({ key: ({ key }: { at: number; key: string }) => key }, runWork) },
+  queries: { read: query({ key: ({ key }: { at: number; key: string }) => key }, runWork) },
+};
+
+export interface SqliteReplica extends AsyncDisposable {
+  readonly machine: Required<StateMachine>;
+  /** The next entry, which runs `work` as a command. */
+  entry(work: Work, key?: string): CommittedEntry;
+  write(work: Work, key?: string): Promise<unknown>;
+  read(work: Work): Promise<unknown>;
+  switchTo(version: number): Promise<unknown>;
+  digest(): Promise<string>;
+}
+
+/** With a directory, the replica keeps its file, and uses other threads as on a real node. */
+export function sqliteReplica(definition: Definition, directory?: string): SqliteReplica {
+  const machine = definition() as Required<StateMachine>;
+  const instance = instanceOf(machine) ?? {};
+  const home = { directory, clock: systemClock, isRealTime: true, logIds: ['log'], stores: new Set() };
+  Object.assign(instance, { partitionId: 1, home });
+  let index = 0;
+  const next = (input: { readonly type: string; readonly data: Uint8Array }): CommittedEntry => ({
+    ...input,
+    partitionId: 1,
+    index: ++index,
+    term: 1,
+    timestamp: timestampAt(replicaTimeMs),
+    restored: false,
+  });
+  const apply = async (entry: CommittedEntry): Promise<unknown> =>
+    resultOf((await machine.apply([entry]))?.[0]);
+  const entry: SqliteReplica['entry'] = (work, key = '') =>
+    next(definition.encode({ name: 'write', input: { at: works.push(work) - 1, key } } as never));
+  return {
+    machine,
+    entry,
+    write: (work, key) => apply(entry(work, key)),
+    async read(work) {
+      const inputs = [{ at: works.push(work) - 1 }];
+      const call = { name: 'read', key: '', firstVersion: 1, lastVersion: 9, inputs };
+      const answer = await machine.query(encodeRequest(call, replicaTimeMs + 1_000));
+      return (dataCodec.decode(answer) as unknown[])[1];
+    },
+    switchTo: (version) =>
+      apply(next({ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'switch', version }) })),
+    digest: async () =>
+      Buffer.from(await bytesOfSnapshot((await machine.stateDigest()) ?? [])).toString('hex'),
+    [Symbol.asyncDispose]: async () => instanceOf(machine)?.store?.close(),
+  };
+}
