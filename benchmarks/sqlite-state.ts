@@ -9,15 +9,16 @@ import { statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { command, defineMachine, openNode, query } from '../src/index.ts';
-import { sqlite } from '../src/sqlite/index.ts';
+import { command, defineMachine, openNode, query } from 'kommander';
+import { sqlite } from 'kommander/sqlite';
 import { withStoreRoot } from './support/store-root.ts';
 
 const [size = '0.5', phase, data = ''] = process.argv.slice(2);
 const portion = 100;
 /** Four rows fill a page of 4,096 bytes. */
 const rowCount = Math.ceil((Number(size) * 1e9) / 1_024 / portion) * portion;
-if (!(rowCount >= 1_000 && rowCount <= 1e8)) throw new Error(`${size} is no size from 0.001 to 100`);
+if (!(rowCount >= 1_000 && rowCount <= 1e8))
+  throw new Error(`${size} is no size from 0.001 to 100`);
 
 const inSqlite = defineMachine({
   initial: sqlite({
@@ -72,7 +73,9 @@ async function large(): Promise<void> {
   await inParallel(4, rowCount / portion, (at) => service.fill(at * portion));
   await node.checkpoint(1);
   const { size: fileBytes } = statSync(join(data, 'large', 'state', 'partition-1.sqlite'));
-  print(`filled ${(fileBytes / 1e9).toFixed(2)} GB in ${seconds(startMs)} s`);
+  print(
+    `filled ${(fileBytes / 1e9).toFixed(2)} GB in ${seconds(startMs)} s; ${residentMb()} MB so far`,
+  );
 
   let longestMs = 0;
   let count = 0;
@@ -86,7 +89,9 @@ async function large(): Promise<void> {
     const beforeMs = performance.now();
     [longestMs, count] = [0, 0];
     await Promise.race([work().then(() => sleep(300)), writing]);
-    print(`${what}: ${count} updates in ${seconds(beforeMs)} s, longest ${longestMs.toFixed(0)} ms`);
+    print(
+      `${what}: ${count} updates in ${seconds(beforeMs)} s, longest ${longestMs.toFixed(0)} ms; ${residentMb()} MB so far`,
+    );
   };
   await during('warming up', () => sleep(1_000));
   await during('no checkpoint', () => sleep(5_000));
@@ -104,9 +109,11 @@ async function large(): Promise<void> {
 async function restart(): Promise<void> {
   const startMs = performance.now();
   await using node = await openNode({ data: join(data, 'large'), stateMachine: inSqlite });
-  const last = await node.service(inSqlite).last();
+  const last = await node.service(inSqlite).last(undefined, { timeoutMs: 120_000 });
   if (last?.id !== rowCount - 1) throw new Error('rows are missing');
-  print(`restart after the kill, until a query is answered: ${seconds(startMs)} s, ${residentMb()} MB`);
+  print(
+    `restart after the kill, until a query is answered: ${seconds(startMs)} s, with ${(process.cpuUsage().user / 1e6).toFixed(1)} s of CPU time and ${residentMb()} MB`,
+  );
 }
 
 async function rates(): Promise<void> {

@@ -25,7 +25,7 @@ export interface Files {
   readonly disk: Disk;
 }
 
-const pieceBytes = 262_144;
+const pieceBytes = 1_048_576;
 /** A file is synced in parts, because one long sync would delay those of the log. */
 const unsyncedBytesMax = 8_388_608;
 
@@ -118,14 +118,14 @@ export async function* scratchPieces({ scratchPath, disk }: Files): AsyncGenerat
   }
 }
 
-/** The bytes of a file that does not change meanwhile. */
+/** The bytes of a file that does not change meanwhile. The pieces share one buffer. */
 export async function* piecesOf(
   disk: Pick<Disk, 'read'>,
   descriptor: number,
 ): AsyncGenerator<Uint8Array> {
   const { size } = fstatSync(descriptor);
+  const buffer = Buffer.allocUnsafeSlow(Math.min(pieceBytes, size));
   for (let position = 0; position < size; ) {
-    const buffer = Buffer.allocUnsafeSlow(Math.min(pieceBytes, size - position));
     const length = await disk.read(descriptor, buffer, position);
     if (length === 0) throw new Error('the file of the database has become shorter');
     position += length;

@@ -57,15 +57,15 @@ for (const hasReader of [false, true])
     await replica.write(add(1));
     const reader = new (loadSqlite().DatabaseSync)(fileIn(directory));
     if (hasReader) reader.exec('BEGIN; SELECT * FROM t');
-    for (let at = 0; at < 4; at++) await replica.write(add(200_000));
+    for (let at = 0; at < 4; at++) await replica.write(add(600_000));
     const digest = await replica.digest();
     const pieces: Uint8Array[] = [];
     for await (const piece of await piecesOf(replica)) {
-      pieces.push(piece);
+      pieces.push(new Uint8Array(piece));
       await replica.write((db) => db.run('UPDATE t SET a = randomblob(200000)'));
     }
     reader.close();
-    assert.ok(pieces.length > 3);
+    assert.ok(pieces.length > 2);
     await using copy = sqliteReplica(machine, newDirectory());
     await copy.machine.restore(snapshotDataOf(joined(pieces), 100_000));
     assert.deepEqual([await copy.digest(), await copy.machine.appliedIndex()], [digest, 5]);
@@ -125,7 +125,10 @@ test('a digest shows a different write beyond the rows that it reads, unless tha
     db.run('UPDATE t SET a = ? WHERE rowid = 50', value);
   assert.equal(await digests(update), 2);
   assert.equal(await digests((db, value) => db.run('INSERT INTO t VALUES (?)', value)), 2);
-  assert.equal(await digests((db, value) => db.run('DELETE FROM t WHERE rowid = 40 + ?', value)), 2);
+  assert.equal(
+    await digests((db, value) => db.run('DELETE FROM t WHERE rowid = 40 + ?', value)),
+    2,
+  );
   const undone = (db: Database, value: number): void =>
     assert.throws(() => db.transaction(() => [update(db, value), db.run('wrong')]));
   assert.equal(await digests(undone), 1);

@@ -2,6 +2,7 @@
 
 import { evenSpans } from '../../src/base/hash-spans.ts';
 import { formatCursor, parseCursor } from '../../src/node/services/events/cursor.ts';
+import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
 import { jsonCodec } from '../../src/typed/data/json-codec.ts';
@@ -15,6 +16,7 @@ import {
   encodeRequest,
   encodeValue,
 } from '../../src/typed/service/formats.ts';
+import { firstHeader } from '../../src/typed/service/header.ts';
 import {
   decodeFocus,
   decodeOutline,
@@ -88,6 +90,29 @@ export const typedDecoders: readonly Decoder[] = [
     ],
     decode: (bytes) => parseCursor(Buffer.from(bytes).toString('base64url')),
     throws: ['INVALID_OPTION'],
+  }),
+  decoderOf({
+    ...facts,
+    name: 'sqlite-summary',
+    covers: ['sqlite/own-tables.ts#decodeSummary'],
+    throws: ['MalformedBytesError', 'APPLY_FAILED'],
+    samples: [
+      Buffer.from(
+        JSON.stringify({
+          ...{ format: 1, logId: 'a', index: 7, header: firstHeader(1), sums: [['shows', -5]] },
+          ...{ journalBytes: 80, resultBytes: 9, forgottenIndex: 3 },
+        }),
+      ),
+    ],
+    decode: decodeSummary,
+  }),
+  decoderOf({
+    ...facts,
+    name: 'sqlite-results',
+    covers: ['sqlite/own-tables.ts#decodeResults'],
+    form: 'bytes',
+    samples: [Uint8Array.of(2, 7, 1, 0, 8, 2, 0, 49)],
+    decode: decodeResults,
   }),
   decoderOf({
     ...facts,

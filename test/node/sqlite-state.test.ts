@@ -6,10 +6,19 @@ import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import type { NodeOptions, ServiceHandle } from '../../src/index.ts';
+import {
+  type NodeOptions,
+  openNode,
+  restoreBackup,
+  type ServiceHandle,
+  saveBackup,
+} from '../../src/index.ts';
+import { memoryNetwork } from '../../src/transport/memory.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
+import { durableWal } from '../../src/wal/durable.ts';
 import { type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
-import { pricedShows, shows } from '../support/sqlite-shows.ts';
+import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
+import { laterMs, pricedShows, shows } from '../support/sqlite-shows.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'kommander-states-'));
 after(() => rmSync(root, { recursive: true }));
@@ -83,7 +92,7 @@ test('a replica that is far behind gets the database, and equals the others', as
   await cluster.close('c');
   await fill(cluster);
   await cluster.drive(cluster.node('a').checkpoint(1));
-  await cluster.run(3_000);
+  await cluster.run(1_000);
   let restoredCount = 0;
   await cluster.start('c', { listeners: { snapshotRestored: () => restoredCount++ } });
   await cluster.drive(cluster.at('c').book({ show: 'show 1', seats: 1 }));
@@ -112,7 +121,7 @@ test('rows and timers follow their keys through a split, a merge and restarts', 
   await drive(Promise.all(names.map((show) => at('c').book({ show, seats: 1 }))));
   await drive(cluster.node('a').mergePartitions(1, 2));
   await expect([3, 1, 2, 1], [1]);
-  await cluster.run(20_000);
+  await cluster.run(laterMs);
   await expect([3, 1, 2, 1, 4], [1]);
   await cluster.close('c');
   assert.deepEqual(readdirSync(cluster.directoryOf('c')), ['partition-1.sqlite']);
@@ -125,7 +134,7 @@ test('all replicas migrate in a rolling deployment', async () => {
     await cluster.close(nodeId);
     await cluster.start(nodeId, { stateMachine: pricedShows });
   }
-  await cluster.run(2_000);
+  await cluster.run(1_000);
   const show = await cluster.drive(cluster.node('b').service(pricedShows).show('show 1'));
   assert.deepEqual(show, { id: 'show 1', free: 94, price: 10, seats: [3, 1, 2] });
   await assertEqualReplicas(cluster);
@@ -146,6 +155,8 @@ test('a comparison names the table that was changed from outside', async () => {
   outside.close();
   const { outcome, partitions } = await cluster.drive(cluster.node('a').verify(1));
   assert.deepEqual([outcome, partitions[0]?.path], ['different', '$.bookings']);
+  await cluster.drive(cluster.node('a').rebuild(1, { nodeId: 'c', from: 'a' }));
+  await assertEqualReplicas(cluster);
 });
 
 test('a database of another log is refused and left alone, and a lost one is noticed', async () => {
@@ -166,4 +177,61 @@ test('a database of another log is refused and left alone, and a lost one is not
   await assert.rejects(first.start('a', { stateDirectory: join(root, 'none') }), /store was lost/);
   await first.start('a', { stateDirectory: moved });
   assert.equal(await first.drive(first.at('a').count()), names.length);
+});
+
+test("a recovered cluster continues with a copy of the survivor's database", async () => {
+  await using old = await opened(3);
+  await fill(old);
+  await old.drive(old.node('a').checkpoint(1));
+  await old.converge();
+  const stores = await storesOf(old, 'b');
+  const stateDirectory = join(root, 'recovered');
+  cpSync(old.directoryOf('b'), stateDirectory, { recursive: true });
+  await using fresh = nodeCluster({ nodes: 1, settings: { stateMachine: shows, stateDirectory } });
+  await recoverInto(fresh, stores);
+  const booking = fresh.node('a').service(shows).book({ show: 'show 1', seats: 4 });
+  assert.deepEqual(await fresh.drive(booking), { free: 90 });
+});
+
+test('a node in a worker thread keeps results, splits, and makes a backup that restores', async () => {
+  const options = {
+    nodeId: 'a',
+    listen: '127.0.0.1:0',
+    members: ['a'],
+    tickMs: 10,
+    logger: () => {},
+    machines: { shows },
+  };
+  const data = join(root, 'worker');
+  const booking = [{ show: 'hamlet', seats: 2 }, { idempotencyKey: 'first' }] as const;
+  {
+    await using node = await openNode({ ...options, data });
+    await node.service(shows).open('hamlet');
+    await node.service(shows).book(...booking);
+  }
+  assert.equal(readdirSync(join(data, 'state')).length, 1, 'the database was closed');
+  {
+    await using node = await openNode({ ...options, data, worker: true });
+    assert.deepEqual(await node.service(shows).book(...booking), { free: 98 });
+    await Promise.all(names.map((show) => node.service(shows).open(show)));
+    await node.splitPartition(shows);
+    await saveBackup(node.backup(), join(root, 'backup'));
+  }
+  assert.equal(readdirSync(join(data, 'state')).length, 2, 'the databases were closed');
+  const restored = join(root, 'restored');
+  const wal = durableWal({ path: restored });
+  await restoreBackup({ directory: join(root, 'backup'), nodeId: 'a', members: ['a'], wal });
+  const adapters = () => ({
+    wal: durableWal({ path: restored }),
+    transport: memoryNetwork().transport(),
+  });
+  await assert.rejects(openNode({ ...options, ...adapters() }), {
+    code: 'INVALID_OPTION',
+    message: /stateDirectory/,
+  });
+  const former = { ...options, data: restored, stateDirectory: join(data, 'state') };
+  await assert.rejects(openNode(former), /belongs to another log/);
+  await using node = await openNode({ ...options, data: restored });
+  assert.deepEqual(await node.service(shows).book(...booking), { free: 98 });
+  assert.equal(await node.service(shows).count(), names.length + 1);
 });

@@ -18,6 +18,8 @@ const schemaWith = (more: string): string => `
   END`;
 const keys = { shows: 'id', bookings: 'show' };
 
+export const laterMs = 2_500;
+
 export const shows = defineMachine({
   initial: sqlite({ schema: schemaWith(''), keys }),
   commands: {
@@ -31,7 +33,7 @@ export const shows = defineMachine({
       return db.get<{ free: number }>('SELECT free FROM shows WHERE id = ?', show);
     }),
     later: command({ key: ({ show }: Booking) => show }, (_db, booking, { setTimer }) => {
-      setTimer('later', { afterMs: 20_000 }, 'book', booking);
+      setTimer('later', { afterMs: laterMs }, 'book', booking);
     }),
   },
   queries: {
