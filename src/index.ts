@@ -117,6 +117,7 @@ export type {
   UpgradeStatus,
   WayBack,
 } from './node/shared/api/upgrade.ts';
+export type { MachineVersions, VersionObstacle } from './node/shared/api/versions.ts';
 export {
   type BackupLog,
   type BackupManifest,

@@ -41,8 +41,7 @@ const keepers: Readonly<Record<string, string>> = {
 
 export const columns: Readonly<Record<string, Column>> = {
   Id: {
-    cell: ({ partitionId }) =>
-      html`<b>${partitionId}</b> <small class="wide">${partitionId === 0 ? 'system' : ''}</small>`,
+    cell: (row) => html`<b>${row.partitionId}</b> <small class="wide">${machineOf(row)}</small>`,
     rank: (row) => row.partitionId,
   },
   State: {
@@ -165,6 +164,11 @@ function replicas({ voters, learners, absent, differing }: Row): unknown {
     const kind = `${faults}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
     return html`<span class="tag ${kind}" title="${nodeId}: ${kind}">${short(nodeId)}</span> `;
   });
+}
+
+function machineOf({ partitionId, machine = '', machineVersion }: Row): string {
+  if (partitionId === 0) return 'system';
+  return machineVersion ? `${machine} version ${machineVersion}`.trim() : machine;
 }
 
 function short(nodeId: string): string {

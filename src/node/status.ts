@@ -83,6 +83,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
   return {
     partitionId: partition.id,
     ...machineField(host.cluster.map, partition.id),
+    ...versionField(partition),
     hasReplica: hasReplica(partition),
     role: raft.role,
     term: raft.currentTerm,
@@ -105,4 +106,10 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
     lagging: isLagging(partition),
     stopped: partition.stopped?.message,
   };
+}
+
+function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersion'> {
+  const { version = 0, isPlain, newestVersion } = partition.versioning?.agenda ?? {};
+  const isShown = version > 0 && hasReplica(partition) && !(isPlain && newestVersion === 1);
+  return isShown ? { machineVersion: version } : {};
 }

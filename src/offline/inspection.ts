@@ -1,6 +1,7 @@
 // Decodes the content of a closed node's store for the command-line tools: the node's metadata, the
 // bases and the payloads of entries. A log store does not know these encodings.
 
+import { inspect } from 'node:util';
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
 import { harmless } from '../base/shown-json.ts';
@@ -26,10 +27,12 @@ import { decodePayload } from '../node/shared/formats/payload.ts';
 import type { NamedSnapshot } from '../node/shared/formats/snapshot-descriptor.ts';
 import { systemTypes } from '../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../ports/clock.ts';
+import { type ServiceStep, serviceStepCodec } from '../ports/service-steps.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
+import { type Call, callType, decodeCall } from '../typed/service/formats.ts';
 
 /** The metadata of a node's store. */
 export interface NodeFacts {
@@ -168,7 +171,8 @@ type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
 function contentOf(type: string, data: Uint8Array): Content {
   if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
   if (type === systemTypes.ledger) return { data: ledgerText(decode(ledgerEntryCodec, data)) };
-  if (type !== systemTypes.map) return { data };
+  if (type === systemTypes.service) return { data: serviceText(decode(serviceStepCodec, data)) };
+  if (type !== systemTypes.map) return { data: callText(type, data) ?? data };
   const { kind, ...fields } = decode(mapCommandCodec, data);
   const given = Object.entries(fields).filter(([, value]) => value !== undefined);
   const texts = given.map(
@@ -187,11 +191,34 @@ function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): C
 /** Bytes that are shown of each command. */
 const shownBytesMax = 256;
 
+function serviceText(step: ServiceStep): string {
+  if (step.kind === 'fire') return 'fire the timers that are due';
+  return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;
+}
+
+/** Undefined for another entry: an application without services may use the same type. */
+function callText(type: string, data: Uint8Array): string | undefined {
+  if (type !== callType) return undefined;
+  let call: Call;
+  try {
+    call = decodeCall(data);
+  } catch {
+    return undefined;
+  }
+  const { name, key, firstVersion: first, lastVersion: last, inputs } = call;
+  const shown = inputs.map((input) => inspect(input, { breakLength: Infinity }));
+  const versions = first === last ? `version ${first}` : `versions ${first} … ${last}`;
+  const keyText = key === '' ? '' : `, key ${JSON.stringify(key)}`;
+  return harmless(`${name}(${shown.join(' | ').slice(0, shownBytesMax)})${keyText}, ${versions}`);
+}
+
 function ledgerText(entry: LedgerEntry): string {
   const shown = (bytes: Uint8Array): string =>
     Buffer.from(bytes.subarray(0, shownBytesMax)).toString();
   const commands =
-    'commands' in entry ? entry.commands.map(({ type, data }) => `${type} ${shown(data)}`) : [];
+    'commands' in entry
+      ? entry.commands.map(({ type, data }) => `${type} ${callText(type, data) ?? shown(data)}`)
+      : [];
   const rest = commands.length === 0 ? '' : `: ${commands.join(', ')}`;
   if ('id' in entry)
     return harmless(`${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`);

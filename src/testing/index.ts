@@ -4,6 +4,7 @@
 // that can name and run a test.
 
 export type { TestCluster, TestClusterOptions, TestNodeOptions } from './cluster/api.ts';
+export { checkDeployment, type DeploymentCheck } from './cluster/deployment.ts';
 export { testCluster } from './cluster/test-cluster.ts';
 export { clockContract } from './contracts/clock.ts';
 export { discoveryContract } from './contracts/discovery.ts';

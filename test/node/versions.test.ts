@@ -170,3 +170,96 @@ test('the old code may be deleted after the switch, although the log still has i
   const { outcome, partitions } = await cluster.drive(cluster.node('a').verify(1));
   assert.deepEqual([outcome, partitions[0]?.groups[0]?.length], ['equal', 4]);
 });
+
+test('status, upgradeStatus and explain show a deployment, and when the old code may be deleted', async () => {
+  await using cluster = await countedCluster({ partitions: 2 });
+  const machineAt = async (nodeId: string) =>
+    (await cluster.drive(cluster.node(nodeId).upgradeStatus())).machines?.[0];
+  await deploy(cluster, v2, { nodeIds: ['a'] });
+  await deploy(cluster, v2, { nodeIds: ['b'], holdVersions: { stateMachine: 1 } });
+  const early = await machineAt('c');
+  assert.deepEqual(early?.versions, [{ version: 1, partitionIds: [1, 2] }]);
+  assert.deepEqual(
+    early.heldBackBy.map(({ nodeId, reason }) => `${nodeId} ${reason}`),
+    ['b holdVersions', 'c olderCode'],
+  );
+  const { findings } = await cluster.drive(cluster.node('c').explain());
+  assert.deepEqual(
+    findings.map(({ cause, severity, partitionIds }) => [cause, severity, partitionIds]),
+    [['version-held-back', 'info', [1, 2]]],
+  );
+
+  // The checkpoint after the switch cannot be stored on one node.
+  await deploy(cluster, v2, { nodeIds: ['c'] });
+  cluster.seat('c').disk.latencyMs = 100 * electionMs;
+  await deploy(cluster, v2, { nodeIds: ['b'] });
+  assert.equal((await machineAt('a'))?.neededVersion, 1);
+  cluster.seat('c').disk.latencyMs = 0;
+  await cluster.run(120 * electionMs);
+  const late = await machineAt('a');
+  assert.deepEqual([late?.versions[0]?.version, late?.heldBackBy, late?.neededVersion], [2, [], 2]);
+  assert.equal(cluster.node('b').status().partitions[1]?.machineVersion, 2);
+  const overview = await cluster.drive(cluster.node('b').overview());
+  assert.deepEqual([overview.partitions[2]?.machineVersion, overview.findings], [2, []]);
+  await cluster.crash('c');
+  assert.equal((await machineAt('a'))?.neededVersion, undefined);
+});
+
+test('a node with older code gets no replica by a join or a change of members', async () => {
+  await using cluster = await countedCluster({ nodes: 4, firstMembers: 3 });
+  await deploy(cluster, v2);
+  await cluster.open('d', { join: ['127.0.0.1:1'] });
+  await cluster.run(10 * electionMs);
+  await assert.rejects(cluster.drive(cluster.node('a').setMembers({ d: 'voter' })), {
+    code: 'MEMBERSHIP_REFUSED',
+    message: /"d" lacks version 2 of the partition's machine; deploy the newer code/,
+  });
+  assert.deepEqual(cluster.node('a').status().partitions[1]?.confState.learners, []);
+  await cluster.restart('d', { join: ['127.0.0.1:1'], stateMachine: v2 });
+  await cluster.until(() => cluster.node('d').status().partitions[1]?.machineVersion === 2, 'd');
+});
+
+/** Partition 1 is in version 2, and partition 2 is held back by its learner c, which is down. */
+async function twoVersions(machine: typeof v2): Promise<NodeCluster> {
+  const cluster = await countedCluster();
+  const node = cluster.node('a');
+  await cluster.drive(node.splitPartition(1));
+  await cluster.drive(node.setMembers({ c: 'none' }, { partitions: [1] }));
+  await cluster.drive(node.setMembers({ c: 'learner' }, { partitions: [2] }));
+  await deploy(cluster, machine, { nodeIds: ['a', 'b'] });
+  await cluster.crash('c');
+  await cluster.run(10 * electionMs);
+  assert.deepEqual((await countsAt(cluster, 'a', machine)).sort(), [1, 100]);
+  return cluster;
+}
+
+test('partitions in different versions are merged, split again and replayed', async () => {
+  await using cluster = await twoVersions(v2);
+  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await deploy(cluster, v2);
+  assert.deepEqual(await countsAt(cluster, 'b'), [100]);
+  assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
+});
+
+test('a merge whose migration would throw is refused', async () => {
+  let isBroken = false;
+  const machine = secondWith((counts) => (isBroken ? assert.fail('odd') : inHundredths(counts)));
+  await using cluster = await twoVersions(machine);
+  isBroken = true;
+  await assert.rejects(cluster.drive(cluster.node('a').mergePartitions(1, 2)), {
+    code: 'PARTITION_REFUSED',
+    message: /migration to version 2 has failed on trial on "a": odd/,
+  });
+});
+
+test('a node whose code lacks the version of a split that it has not stored starts, and loses nothing', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2);
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await deploy(cluster, v1, { nodeIds: ['c'] });
+  assert.equal(stoppedIn(cluster, 'c').length, 2);
+  await deploy(cluster, v2, { nodeIds: ['c'] });
+  assert.deepEqual(await countsAt(cluster, 'c'), [100]);
+  assert.equal((await cluster.drive(cluster.node('a').verify(2))).outcome, 'equal');
+});

@@ -2,6 +2,10 @@
 // them, and what the wiring drives.
 
 export { awaitSwitch, type EarlyCall } from './agenda/awaiting.ts';
+export { checkMergeVersions, codeRefusal } from './agenda/guards.ts';
+export { machineNameOf } from './agenda/own-version.ts';
+export { survey } from './agenda/survey.ts';
+export { planSwitch, type Survey } from './agenda/switch-plan.ts';
 export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
 export { askHere, askThere, resultsThere } from './calls/ledger-calls.ts';
 export {

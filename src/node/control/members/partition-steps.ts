@@ -22,6 +22,7 @@ import type { ReplicaId } from '../../../raft/types.ts';
 import { isTakingPart } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
+  codeRefusal,
   hasReplica,
   membershipProposal,
   partitionOf,
@@ -205,6 +206,7 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
     reason = obstacle(found, step, wishes) ?? mergeObstacle(run, found, step);
     if (step !== undefined && reason === undefined) {
       checkKeepsVoters(run, found, step);
+      await checkCode(run, found, step);
       tried = step;
       reason =
         (await tryHandOver(run, partition, { found, step, handedOver })) ??
@@ -257,6 +259,17 @@ function checkKeepsVoters({ keptCounts }: Run, found: Found, step: MemberStep): 
     partitionId,
     `another change came first, so ${leaving.join(', ')} would go without a substitute; its voters are ${voters.join(', ')} now`,
   );
+}
+
+/** @throws MEMBERSHIP_REFUSED a node would get a replica or a vote that its code cannot serve */
+async function checkCode({ control }: Run, found: Found, step: MemberStep): Promise<void> {
+  const { partitionId, voters, learners } = found;
+  const gaining = [
+    ...step.voters.filter((nodeId) => !voters.includes(nodeId)),
+    ...step.learners.filter((nodeId) => !voters.includes(nodeId) && !learners.includes(nodeId)),
+  ];
+  const refusal = await codeRefusal(control.replicas, partitionId, gaining);
+  if (refusal !== undefined) throw membersRefused(partitionId, refusal);
 }
 
 function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boolean {

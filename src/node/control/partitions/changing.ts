@@ -19,7 +19,7 @@ import {
 } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { checkUpgraded, nodesOf } from '../../peers/index.ts';
-import { checkedKey, partitionOf } from '../../replica/index.ts';
+import { checkedKey, checkMergeVersions, partitionOf } from '../../replica/index.ts';
 import type {
   PartitionChange,
   PartitionChangeOptions,
@@ -138,6 +138,7 @@ async function change(
   if (command.kind === 'split')
     checkSameMachine(control, { sourceId: command.partitionId, targetId: planned.partitionId });
   const members = await plannedMembers(asking, command);
+  if (command.kind === 'merge') await checkMergeVersions(control.replicas, command, limits);
   if (isPlan) return { ...planned, ...members };
   const committed = await commitMap(control, command, limits);
   const ids = resultingIds(committed, command);

@@ -6,6 +6,7 @@ import type { Agenda } from '../../../ports/service-steps.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { checkUpgraded, noteServicesUsed } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
+import { lackedVersion } from '../apply/machine-failed.ts';
 import { spaceHere } from '../ranges/spaces.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
@@ -90,7 +91,8 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
     changedIndex <= storage.baseIndex &&
     !isBorrowed(storage.durableBase) &&
     replicas.ranges.retired.size === 0;
-  return isStored && version > 0 ? version : oldestVersion;
+  const needed = isStored && version > 0 ? version : oldestVersion;
+  return Math.min(needed, lackedVersion(partition.stopped) ?? needed);
 }
 
 /**

@@ -8,7 +8,8 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, hasContact, obstaclesOf, peerLacks } from '../../peers/index.ts';
-import { limitsIn, nowMs } from '../../shared/index.ts';
+import type { WaitLimits } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { heldVersionOf, neededVersionOf } from './own-version.ts';
@@ -79,15 +80,16 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   };
 }
 
-/** Asks all members, this node included. Each call has an election timeout. */
+/** Asks all members, this node included. Each call has at most an election timeout. */
 export async function survey(
   replicas: Replicas,
   partitionIds: readonly PartitionId[],
+  limits: WaitLimits = { deadlineMs: Infinity, signal: undefined },
 ): Promise<Survey> {
   const { peers, settings } = replicas;
   const members = await Promise.all(
     [...peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Member> => {
-      const facts = await askMember(replicas, nodeId, partitionIds);
+      const facts = await askMember(replicas, nodeId, { partitionIds, ...limits });
       const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
       const isHeard = facts !== undefined || hasContact(peers, nodeId);
       const isDown = !isHeard && silentTicks >= downElections * settings.electionTicks;
@@ -107,17 +109,22 @@ export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Prom
 }
 
 /** Resolves with undefined if the member does not answer. */
-export async function askMember(
+async function askMember(
   replicas: Replicas,
   nodeId: NodeId,
-  partitionIds: readonly PartitionId[],
+  {
+    partitionIds,
+    deadlineMs,
+    signal,
+  }: WaitLimits & { readonly partitionIds: readonly PartitionId[] },
 ): Promise<Member['facts']> {
   if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
   const facts = new Map<PartitionId, Facts>();
   try {
     for (let from = 0; from < partitionIds.length; from += askedMax) {
       const request = partitionIds.slice(from, from + askedMax);
-      const limits = limitsIn(replicas, replicas.settings.electionMs);
+      const endMs = Math.min(deadlineMs, nowMs(replicas) + replicas.settings.electionMs);
+      const limits = { deadlineMs: endMs, signal };
       const answer = await callPeer(replicas.peers, nodeId, {
         topic: versionsTopic,
         request,
@@ -126,7 +133,7 @@ export async function askMember(
       for (const each of answer) facts.set(each.partitionId, each);
     }
   } catch (error) {
-    if (isKommanderError(error)) return undefined;
+    if (isKommanderError(error) && error.code !== 'ABORTED') return undefined;
     throw error;
   }
   return facts;

@@ -1,6 +1,7 @@
 // The leader gives its partition a first version, and switches it to a later one when the members
 // can run it (`switch-plan.ts`) and the migration has passed its trials (`trials.ts`).
 
+import { changeOf } from '../../../cluster/partition-map.ts';
 import { termAt } from '../../../raft/log.ts';
 import { callPeer, checkUpgraded } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
@@ -106,6 +107,8 @@ async function trySwitch(
     const plan = planSwitch(await survey(replicas, [partitionId]), partitionId);
     const isReady = plan.version < version && plan.nextVersion === version;
     if (!isReady || plan.untried.length > 0 || !isBehind(replicas, partition)) return;
+    // The merge would migrate the other partition without a trial.
+    if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
     checkUpgraded(peers, 'services');
     const { index } = await submitStep(replicas, partition, { kind: 'switch', version });
     const fields = { partitionId, version, index };

@@ -8,6 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { inquiryObstacle, otherMembers, readPeerClocks, tryInquire } from '../../peers/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
+import { machineVersions } from '../upgrade/versions.ts';
 import type { Facts } from './facts.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
@@ -32,7 +33,11 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     ]);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
-  await Promise.all([readPeerClocks(services.peers), ...peers.map(askReport)]);
+  const [versions] = await Promise.all([
+    machineVersions(services, partitionId),
+    readPeerClocks(services.peers),
+    ...peers.map(askReport),
+  ]);
   const ids = partitionId === undefined ? partitionIdsOf(services.cluster.map) : [partitionId];
   const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
   const add = (replicas: readonly ReplicaReport[]): void => {
@@ -65,6 +70,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     ),
     partitions,
     stateSizes,
+    versions,
     ...machineFacts(services),
   };
 }

@@ -6,7 +6,12 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { NodeOverview, NodeReport, ReplicaReport } from '../../shared/index.ts';
+import type {
+  MachineVersions,
+  NodeOverview,
+  NodeReport,
+  ReplicaReport,
+} from '../../shared/index.ts';
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 
@@ -24,6 +29,8 @@ export interface Facts {
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
+  /** The typed machines of these partitions, if the peers were asked. */
+  readonly versions?: readonly MachineVersions[];
   readonly machines?: {
     readonly map: PartitionMap;
     /** The names of the asked node that have no partitions, and why its last attempt has failed. */

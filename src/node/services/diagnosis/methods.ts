@@ -21,6 +21,7 @@ import { explainPartition } from './answers.ts';
 import { collectFacts, ownFacts } from './collecting.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { findingsAbout, findingsOf } from './rules.ts';
+import { versionsById } from './version-rules.ts';
 
 export function diagnosisMethods(services: Services): DiagnosisMethods {
   const { nodeId } = services.settings;
@@ -55,6 +56,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
     async overview() {
       const facts = await collect();
       // A refused node has only the map with which the cluster was formed.
+      const versions = versionsById(facts);
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
       return {
         nodeId,
@@ -64,6 +66,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
         partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),
           ...machineField(services.cluster.map, id),
+          ...(versions.has(id) && { machineVersion: versions.get(id) }),
           stateBytes: facts.stateSizes?.get(id),
         })),
       };

@@ -14,6 +14,7 @@ import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { stateFindings } from './state-rules.ts';
+import { versionFindings } from './version-rules.ts';
 
 export function findingsOf(facts: Facts): Finding[] {
   const { own, reports } = facts;
@@ -34,6 +35,7 @@ export function findingsOf(facts: Facts): Finding[] {
       ...reports.flatMap(stuckFindings),
     ].map((finding) => withMachines(facts.machines?.map, finding)),
     ...unplacedFindings(facts),
+    ...versionFindings(facts),
     ...own.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),
     ),

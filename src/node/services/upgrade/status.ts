@@ -33,6 +33,7 @@ import { checkedOptions, checkOpen, limitsOf, nowMs } from '../../shared/index.t
 import type { Services } from '../state/context.ts';
 import { type UpgradeReport, upgradeTopic } from './report.ts';
 import { type Group, judgeRestart, type Member } from './restart.ts';
+import { machineVersions } from './versions.ts';
 
 type Asked = Member & { readonly report: UpgradeReport | undefined };
 
@@ -46,13 +47,17 @@ export async function upgradeStatus(
 ): Promise<UpgradeStatus> {
   checkOpen(services);
   const limits = limitsOf(services, checkedOptions(options));
-  const asked = await Promise.all(
+  const asking = Promise.all(
     [...services.peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
       const report = await askReport(services, nodeId, limits);
       const contact = report ? 'reported' : contactOf(services, nodeId);
       return { nodeId, replicaId, report, contact, unreached: report?.unreached };
     }),
   );
+  const [asked, machines] = await Promise.all([
+    asking,
+    machineVersions(services, undefined, limits),
+  ]);
   const groups = groupsOf(partitionIdsOf(services.cluster.map), asked);
   await askUnreported(services, groups, limits);
   checkOpen(services);
@@ -65,6 +70,7 @@ export async function upgradeStatus(
     })),
     features: featureNames.map((name) => featureStatus(services, name)),
     wayBack: wayBackOf(services, asked, groups),
+    ...(machines.length > 0 && { machines }),
   };
 }
 

@@ -32,6 +32,7 @@ export const findingCauses = [
   'range-change-stuck',
   'replica-lagging',
   // Problems that do not stop any write yet.
+  'version-held-back',
   'apply-bug',
   'digest-failed',
   'clock-off',

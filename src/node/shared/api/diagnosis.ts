@@ -121,6 +121,8 @@ export interface PartitionOverview
   > {
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
+  /** The version of its service; absent if it runs none. */
+  readonly machineVersion?: number | undefined;
   /**
    * How many committed entries the slowest replica lacks, and that replica's node. The number is
    * NaN if the leader has not reported, or that node has confirmed nothing to the leader.

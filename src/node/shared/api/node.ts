@@ -129,6 +129,8 @@ export interface PartitionStatus {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
+  /** The version of its service in this replica; absent without a service or a replica. */
+  readonly machineVersion?: number;
   /** Without a replica, this node does not know the present leader, members or position. */
   readonly hasReplica: boolean;
   readonly role: Role;

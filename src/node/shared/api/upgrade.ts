@@ -3,6 +3,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { WaitOptions } from './calls.ts';
+import type { MachineVersions } from './versions.ts';
 
 /** The features that some earlier release lacks. */
 export type FeatureName =
@@ -85,6 +86,8 @@ export interface UpgradeStatus {
   readonly nodes: readonly NodeRelease[];
   readonly features: readonly FeatureStatus[];
   readonly wayBack: WayBack;
+  /** The services that the asked node runs; absent if it runs none. */
+  readonly machines?: readonly MachineVersions[];
 }
 
 export interface UpgradeMethods {

@@ -6,6 +6,7 @@ import { alignedLines } from '../../terminal/table.ts';
 
 export function statusTable(status: StatusJson): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
+  const hasVersions = status.partitions.some((each) => typeof each.machineVersion === 'number');
   const columns = [
     'partition',
     'role',
@@ -15,6 +16,7 @@ export function statusTable(status: StatusJson): string {
     'lastApplied',
     'lastIndex',
     ...(hasSizes ? (['stateBytes'] as const) : []),
+    ...(hasVersions ? (['machineVersion'] as const) : []),
   ] as const;
   const rows = status.partitions
     .map(

@@ -1,6 +1,7 @@
 // The status of an upgrade for people.
 
-import type { FeatureJson, NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
+import { harmless } from '../../../base/shown-json.ts';
+import type { FeatureJson, MachineJson, NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
 import { alignedLines } from '../../terminal/table.ts';
 
 export function upgradeText(status: UpgradeJson): string {
@@ -22,6 +23,7 @@ export function upgradeText(status: UpgradeJson): string {
     ...alignedLines([['feature', 'since', 'ends the way back', 'state'], ...features]),
     '',
     ...wayBackLines(status),
+    ...(status.machines ?? []).flatMap(machineLines),
     '',
   ].join('\n');
 }
@@ -64,4 +66,31 @@ function wayBackLines({ wayBack, features }: UpgradeJson): string[] {
     open.length > 0 &&
       `the first use of an available feature can end it; --hold-generation ${generation} prevents that`,
   ].filter((line) => line !== false);
+}
+
+function machineLines({
+  machine,
+  nodes,
+  versions,
+  heldBackBy,
+  neededVersion,
+}: MachineJson): string[] {
+  const shares = versions.map(
+    ({ version, partitions: { length } }) =>
+      `${length} ${length === 1 ? 'partition' : 'partitions'} in ${version === 0 ? 'no known version' : `version ${version}`}`,
+  );
+  const codes = nodes.map(
+    ({ node, oldestVersion: from, newestVersion: to, heldVersion: held }) =>
+      `${node} has ${from === to ? to : `${from} to ${to}`}${held ? ` and holds ${held}` : ''}`,
+  );
+  const isDeletable = nodes.some(({ oldestVersion }) => oldestVersion < (neededVersion ?? 0));
+  const advice = isDeletable
+    ? `the code before version ${neededVersion} may be deleted; only backups from before the switch need it`
+    : `keep the code from version ${neededVersion} on`;
+  return [
+    '',
+    `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
+    ...heldBackBy.map(({ message }) => `  held back: ${harmless(message)}`),
+    `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
+  ];
 }

@@ -24,6 +24,7 @@ export interface StatusJson {
     readonly stopped: string | null;
     readonly hasReplica?: boolean;
     readonly stateBytes?: number | null;
+    readonly machineVersion?: number | null;
   }[];
   readonly failure?: string | null;
   readonly nextPartition?: number | null;

@@ -3,8 +3,10 @@
 import type {
   FeatureObstacle,
   FeatureStatus,
+  MachineVersions,
   NodeRelease,
   RestartVerdict,
+  VersionObstacle,
   WayBack,
 } from '../../../index.ts';
 
@@ -22,8 +24,20 @@ export interface FeatureJson extends Omit<FeatureStatus, 'heldBackBy'> {
   }[];
 }
 
+export interface MachineJson extends Pick<MachineVersions, 'machine' | 'neededVersion'> {
+  readonly nodes: readonly Named<MachineVersions['nodes'][number]>[];
+  readonly versions: readonly {
+    readonly version: number;
+    readonly partitions: readonly number[];
+  }[];
+  readonly heldBackBy: readonly Named<VersionObstacle>[];
+}
+
+type Named<Value> = Omit<Value, 'nodeId'> & { readonly node: string };
+
 export interface UpgradeJson {
   readonly nodes: readonly NodeJson[];
   readonly features: readonly FeatureJson[];
   readonly wayBack: WayBack;
+  readonly machines?: readonly MachineJson[] | undefined;
 }

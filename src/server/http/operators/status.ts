@@ -53,6 +53,7 @@ export function getStatus(service: KeyValueService, context: RouteContext): Answ
       queuedProposals: each.queuedProposals,
       keys: each.hasReplica ? service.machines.get(each.partitionId)?.keyCount : undefined,
       stateBytes: each.stateBytes,
+      ...(each.machineVersion !== undefined && { machineVersion: each.machineVersion }),
       lagging: each.lagging,
       stopped: each.stopped,
       hasReplica: each.hasReplica,

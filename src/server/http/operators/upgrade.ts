@@ -10,7 +10,9 @@ export async function getUpgrade(
   context: RouteContext,
 ): Promise<Answer> {
   parseQuery(context.query, []);
-  const { nodes, features, wayBack } = await node.upgradeStatus({ signal: context.signal });
+  const { nodes, features, wayBack, machines } = await node.upgradeStatus({
+    signal: context.signal,
+  });
   return jsonAnswer(200, {
     nodes: nodes.map(({ nodeId, restart: { partitionIds, ...restart }, ...release }) => ({
       node: nodeId,
@@ -22,5 +24,14 @@ export async function getUpgrade(
       heldBackBy: feature.heldBackBy.map(({ nodeId, reason }) => ({ node: nodeId, reason })),
     })),
     wayBack,
+    machines: machines?.map((each) => ({
+      ...each,
+      nodes: each.nodes.map(({ nodeId, ...code }) => ({ node: nodeId, ...code })),
+      versions: each.versions.map(({ version, partitionIds }) => ({
+        version,
+        partitions: partitionIds,
+      })),
+      heldBackBy: each.heldBackBy.map(({ nodeId, ...why }) => ({ node: nodeId, ...why })),
+    })),
   } satisfies UpgradeJson);
 }

@@ -1,0 +1,91 @@
+// Keeps changes of members and merges from stopping replicas: a node must have the code of a
+// partition that it gets, and a merge migrates the side with the earlier version.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { callPeer, poll } from '../../peers/index.ts';
+import type { WaitLimits } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { survey } from './survey.ts';
+import { planSwitch, type Survey } from './switch-plan.ts';
+import { trialTopic } from './trials.ts';
+
+/** Why one of these nodes must get no replica or vote in a partition, if it has said so. */
+export async function codeRefusal(
+  replicas: Replicas,
+  partitionId: PartitionId,
+  nodeIds: readonly NodeId[],
+): Promise<string | undefined> {
+  if (nodeIds.length === 0 || !hasVersions(replicas, partitionId)) return undefined;
+  const found = await survey(replicas, [partitionId]);
+  const { version } = planSwitch(found, partitionId);
+  return lackOf(found, { partitionId, nodeIds, from: version, to: version });
+}
+
+function hasVersions({ partitions, peers }: Replicas, partitionId: PartitionId): boolean {
+  return peers.releases.hasServices && partitions.get(partitionId)?.versioning !== undefined;
+}
+
+interface Need {
+  readonly partitionId: PartitionId;
+  readonly nodeIds: readonly NodeId[];
+  /** The versions that are needed, both inclusive. */
+  readonly from: number;
+  readonly to: number;
+}
+
+function lackOf({ members }: Survey, { partitionId, nodeIds, from, to }: Need): string | undefined {
+  for (const { nodeId, facts } of members) {
+    const { oldestVersion = 0, newestVersion = 0 } = facts?.get(partitionId) ?? {};
+    if (newestVersion === 0 || from === 0 || !nodeIds.includes(nodeId)) continue;
+    if (newestVersion < to)
+      return `"${nodeId}" lacks version ${to} of the partition's machine; deploy the newer code there`;
+    if (oldestVersion > from)
+      return `"${nodeId}" lacks version ${from} of the partition's machine; put that definition back as previous`;
+  }
+  return undefined;
+}
+
+/**
+ * If two partitions have different versions, tries the migration that their merge would make.
+ * @throws PARTITION_REFUSED, PARTITION_BUSY, ABORTED
+ */
+export async function checkMergeVersions(
+  replicas: Replicas,
+  { targetId, sourceId }: Readonly<Record<'targetId' | 'sourceId', PartitionId>>,
+  limits: WaitLimits,
+): Promise<void> {
+  if (!hasVersions(replicas, targetId)) return;
+  const isTried = await poll(replicas.peers, limits, async () => {
+    const found = await survey(replicas, [targetId, sourceId]);
+    const ofTarget = planSwitch(found, targetId).version;
+    const ofSource = planSwitch(found, sourceId).version;
+    const [from, to] = [Math.min(ofTarget, ofSource), Math.max(ofTarget, ofSource)];
+    if (from === to) return true;
+    const holders = (id: PartitionId): NodeId[] =>
+      found.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));
+    const need = { partitionId: targetId, nodeIds: holders(targetId), from: from || to, to };
+    const lack = lackOf(found, need);
+    if (lack !== undefined) throw partitionRefused(targetId, lack);
+    if (from === 0) return true;
+    const partitionId = from === ofTarget ? targetId : sourceId;
+    for (const nodeId of holders(partitionId)) {
+      const call = { topic: trialTopic, request: { partitionId, version: to }, limits };
+      if (await callPeer(replicas.peers, nodeId, call).catch(unanswered)) continue;
+      const facts = found.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
+      const { triedVersion, failure } = facts?.replica ?? {};
+      if (triedVersion !== to || failure === undefined) return false;
+      const reason = `its migration to version ${to} has failed on trial on "${nodeId}": ${failure}`;
+      throw partitionRefused(partitionId, reason);
+    }
+    return true;
+  });
+  if (!isTried) throw partitionBusy(targetId, 'the migration for the merge is still on trial');
+}
+
+function unanswered(error: unknown): false {
+  if (isKommanderError(error, 'PEER_UNAVAILABLE')) return false;
+  throw error;
+}

@@ -1,0 +1,175 @@
+// Plays the deployment of a new definition of a machine on a test cluster, as an operator would:
+// node by node with the switch held back, back again, and then for good.
+
+import { invalidOption, isKommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { MachineFactory } from '../../ports/state-machine.ts';
+import type { TestCluster, TestClusterOptions, TestNodeOptions } from './api.ts';
+import { testCluster } from './test-cluster.ts';
+
+type Defined = MachineFactory & { readonly definition: { readonly version?: number | undefined } };
+
+/** The argument of `checkDeployment`. */
+export interface DeploymentCheck<From, To> {
+  /** The machine that runs today, and the one to deploy. Both are results of `defineMachine`. */
+  readonly from: From;
+  readonly to: To;
+  /**
+   * Makes a few calls on a node, which runs `machine`. `count` differs in each call. It may let
+   * MACHINE_VERSION through before the switch; any other error fails the check.
+   */
+  load(node: KommanderNode, machine: From | To, count: number): Promise<unknown>;
+  /** Checks the state at the end, on a node that runs `to`. */
+  after?(node: KommanderNode): unknown;
+  /** Further options of the cluster. The machine has the name `deployed`. */
+  readonly cluster?: TestClusterOptions;
+}
+
+interface Run<From, To> {
+  readonly check: DeploymentCheck<From, To>;
+  readonly cluster: TestCluster;
+  /** What each node runs. */
+  readonly machines: Map<string, From | To>;
+  loadCount: number;
+  isSwitched: boolean;
+}
+
+const name = 'deployed';
+/** Calls of `load` on each node between two restarts. */
+const loadsPerStep = 3;
+/** The switch is looked for so often, after a pause of so many milliseconds of the nodes' time. */
+const switchLooks = { countMax: 600, pauseMs: 100 } as const;
+
+/**
+ * Deploys `to` over `from` under load: node by node with `holdVersions`, back to `from`, to `to`
+ * without a hold, and through one more restart after the switch. After every restart it compares
+ * the replicas.
+ *
+ * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a command
+ *   has a bug, `load` fails, or the switch is blocked
+ */
+export async function checkDeployment<From extends Defined, To extends Defined>(
+  check: DeploymentCheck<From, To>,
+): Promise<void> {
+  for (const option of ['from', 'to'] as const)
+    if (check?.[option]?.definition === undefined)
+      throw invalidOption(option, 'must be a result of defineMachine');
+  if (typeof check.load !== 'function') throw invalidOption('load', 'must be a function');
+  const { from, to } = check;
+  const cluster = await testCluster({ ...check.cluster, ...optionsFor(check, from) });
+  const machines = new Map<string, From | To>(cluster.nodeIds.map((nodeId) => [nodeId, from]));
+  const run: Run<From, To> = { check, cluster, machines, loadCount: 0, isSwitched: false };
+  try {
+    await step(run, 'before the deployment', async () => {});
+    await roll(run, 'the deployment with holdVersions', to, from.definition.version ?? 1);
+    await roll(run, 'the way back', from);
+    await roll(run, 'the deployment', to);
+    await step(run, 'at the switch', () => awaitSwitch(run));
+    await roll(run, 'a restart after the switch', to);
+    await check.after?.(cluster.node());
+  } finally {
+    await cluster.close();
+  }
+}
+
+function optionsFor(
+  { cluster }: Pick<DeploymentCheck<never, never>, 'cluster'>,
+  machine: Defined,
+  held?: number,
+): TestNodeOptions {
+  return {
+    machines: { ...cluster?.machines, [name]: machine },
+    holdVersions: { ...cluster?.holdVersions, ...(held !== undefined && { [name]: held }) },
+  };
+}
+
+async function roll<From extends Defined, To extends Defined>(
+  run: Run<From, To>,
+  title: string,
+  machine: From | To,
+  held?: number,
+): Promise<void> {
+  const { cluster, check, machines } = run;
+  for (const nodeId of cluster.nodeIds)
+    await step(run, `in ${title}, at node ${nodeId}`, async () => {
+      const others = cluster.nodes.filter((node) => node.nodeId !== nodeId);
+      const restarting = cluster.restart(nodeId, optionsFor(check, machine, held));
+      await allEnded([restarting, ...others.map((node) => load(run, node))]);
+      machines.set(nodeId, machine);
+    });
+}
+
+/** Makes a change, puts load on all nodes, and checks the replicas. */
+async function step<From, To>(
+  run: Run<From, To>,
+  where: string,
+  change: () => Promise<void>,
+): Promise<void> {
+  const { cluster } = run;
+  try {
+    await change();
+    checkRunning(cluster);
+    await allEnded(cluster.nodes.map((node) => load(run, node)));
+    await cluster.settle();
+    checkRunning(cluster);
+    await checkEqual(cluster.node());
+  } catch (cause) {
+    throw new Error(`the check has failed ${where}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+async function load<From, To>(run: Run<From, To>, node: KommanderNode): Promise<void> {
+  const machine = run.machines.get(node.nodeId) as From | To;
+  for (let count = 0; count < loadsPerStep; count++) {
+    try {
+      await run.check.load(node, machine, run.loadCount++);
+    } catch (error) {
+      if (run.isSwitched || !isKommanderError(error, 'MACHINE_VERSION')) throw error;
+    }
+  }
+}
+
+/** As `Promise.all`, but nothing is left running when it rejects. */
+async function allEnded(work: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(work);
+  await Promise.all(work);
+}
+
+function checkRunning({ nodes }: TestCluster): void {
+  for (const node of nodes) {
+    const { stopped } = node.status().partitions.find((each) => each.machine && each.stopped) ?? {};
+    if (stopped !== undefined) throw new Error(`on node ${node.nodeId}, ${stopped}`);
+    const bug = node.report().findings.find(({ cause }) => cause === 'apply-bug');
+    if (bug !== undefined) throw new Error([bug.summary, ...bug.evidence].join('; '));
+  }
+}
+
+async function checkEqual(node: KommanderNode): Promise<void> {
+  for (const { partitionId, machine } of node.partitionMap().partitions) {
+    if (machine !== name) continue;
+    const { outcome, partitions } = await node.verify(partitionId);
+    if (outcome === 'equal') continue;
+    if (outcome !== 'different')
+      throw new Error(`the replicas could not be compared (${outcome}); see the option compare`);
+    const at = partitions[0]?.path === undefined ? '' : ` at ${partitions[0].path}`;
+    throw new Error(
+      `the replicas differ${at}. A change of what a command does needs a new version, whose previous is the unchanged definition`,
+    );
+  }
+}
+
+async function awaitSwitch<From, To extends Defined>(run: Run<From, To>): Promise<void> {
+  const { cluster, check } = run;
+  const wanted = check.to.definition.version ?? 1;
+  for (let count = 0; count < switchLooks.countMax; count++) {
+    const { machines = [] } = await cluster.node().upgradeStatus();
+    const { versions = [], heldBackBy = [] } = machines.find((each) => each.machine === name) ?? {};
+    run.isSwitched = versions.every(({ version }) => version === wanted);
+    if (run.isSwitched) return;
+    const obstacle = heldBackBy.find(({ reason }) => reason !== 'unanswered' && reason !== 'down');
+    if (obstacle !== undefined) throw new Error(obstacle.message);
+    await cluster.advance(switchLooks.pauseMs);
+  }
+  throw new Error(`the partitions have not switched to version ${wanted}`);
+}
