@@ -8,6 +8,7 @@ import { reasonOf } from '../typed/commands/thrown.ts';
 import { Context } from '../typed/service/context.ts';
 import { mergedHeader, splitHeader } from '../typed/service/header.ts';
 import type { Sources } from '../typed/service/store.ts';
+import { migrateTimers } from '../typed/service/timer-migration.ts';
 import { type Versions, versionAt } from '../typed/service/versions.ts';
 import { Connection } from './connection.ts';
 import { noteSums, unwatch, watch } from './digest.ts';
@@ -104,9 +105,11 @@ export function switchVersion(database: OpenDatabase, to: number, sources: Sourc
   const { summary } = own;
   unwatch(connection, summary);
   own.resetCounters();
-  migrate(connection, versions, { from: summary.header.version, to, sources });
+  const from = summary.header.version;
+  migrate(connection, versions, { from, to, sources });
   summary.header.version = to;
   watch(connection, tablesOf(versions, summary), summary);
+  migrateTimers(versions, own.timers, { from, to });
 }
 
 /** Migrates in a transaction that is then rolled back. @throws what the migration throws */
@@ -220,6 +223,7 @@ function alignedSource(target: OpenDatabase, sourceIndex: LogIndex): Promise<Sum
     if (from === 0 || from >= to) return own.summary;
     const sources = sourcesFor(target, { version: to, timeMs: header.timeMs }, sourceIndex);
     migrate(connection, versions, { from, to, sources });
+    migrateTimers(versions, own.timers, { from, to });
     header.version = to;
     return own.summary;
   });

@@ -55,6 +55,9 @@ export const keyedTables: readonly Table[] = [
   keyedTable('_kommander_timers', ['key', 'id', 'due_ms', 'json']),
 ];
 
+/** The timers that a switch holds in memory at a time. */
+const timersPerPage = 256;
+
 export class OwnTables {
   readonly summary: Summary;
   readonly timers: TimerTable;
@@ -159,6 +162,16 @@ export class OwnTables {
           this.#first = { timer: row && (JSON.parse(row.json as string) as Timer) };
         }
         return this.#first.timer;
+      },
+      *all() {
+        for (let last: Timer | undefined; ; ) {
+          const sql = `SELECT json FROM _kommander_timers WHERE (key, id) ${last ? '>' : '>='} (?, ?) ORDER BY key, id LIMIT ${timersPerPage}`;
+          const rows = connection.own(sql).all(last?.key ?? '', last?.id ?? '');
+          const page: Timer[] = rows.map((row) => JSON.parse(row.json as string) as Timer);
+          yield* page;
+          if (page.length < timersPerPage) return;
+          last = page.at(-1);
+        }
       },
     };
   }

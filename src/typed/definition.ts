@@ -45,6 +45,16 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
    */
   readonly migrate?: ((state: NoInfer<Earlier>) => NoInfer<State> | void) | string;
   /**
+   * Gives a pending timer of the previous version another command or input, or cancels it. If it
+   * returns nothing, the timer stays as it is.
+   */
+  readonly migrateTimer?: (timer: {
+    readonly key: string;
+    readonly id: string;
+    readonly command: string;
+    readonly input: unknown;
+  }) => { readonly command: string; readonly input?: unknown } | 'cancel' | undefined;
+  /**
    * Instead of `split` and `merge`: the state is a Map, or has only Maps, and a command uses only
    * the entries with its own key.
    */

@@ -22,6 +22,7 @@ import type {
 } from './service/service.ts';
 import { type ServiceStore, storageOf } from './service/store.ts';
 import { stampMsFor } from './service/time.ts';
+import { checkTimers } from './service/timer-migration.ts';
 import { type Versions, versionsOf } from './service/versions.ts';
 import { dataCodec } from './table/data-codec.ts';
 import { checkDefinition } from './validation.ts';
@@ -138,6 +139,10 @@ function stateMachineOf(
       return instance.restoring;
     },
     agenda: () => agendaOf(replica),
+    async tryVersion(to) {
+      await store.methods.tryVersion?.(to);
+      checkTimers(versions, store.timers, { from: store.header.version, to });
+    },
     ...((queries || !newest.isPlain) && {
       query: (request) => whenWhole(instance, () => answerOf(replica, request)),
     }),

@@ -42,6 +42,7 @@ const definitionTable: OptionTable<AnyDefinition> = {
     expected: 'a synchronous function, or SQL',
     accepts: (given) => typeof given === 'string' || isSynchronous(given),
   },
+  migrateTimer: aFunction,
   check: aFunction,
   accepts: aFunction,
   frees: aFunction,
@@ -110,10 +111,13 @@ function checkStorage(definition: AnyDefinition): void {
 }
 
 function checkVersion(definition: AnyDefinition): void {
-  const { version = 1, migrate, apply } = definition;
+  const { version = 1, apply } = definition;
   const previous = definition.previous?.definition as AnyDefinition | undefined;
   if (previous === undefined) {
-    if (migrate !== undefined) throw mistake('migrate', 'needs previous, the version before');
+    const lone = (['migrate', 'migrateTimer'] as const).find(
+      (name) => definition[name] !== undefined,
+    );
+    if (lone !== undefined) throw mistake(lone, 'needs previous, the version before');
     return;
   }
   const expected = (previous.version ?? 1) + 1;

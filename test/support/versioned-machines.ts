@@ -72,7 +72,7 @@ export async function deploy(
 ): Promise<void> {
   for (const nodeId of nodeIds ?? cluster.nodeIds.filter((id) => cluster.seat(id).node)) {
     await cluster.restart(nodeId, { stateMachine, ...settings });
-    await cluster.run(300);
+    await cluster.run(120);
   }
 }
 

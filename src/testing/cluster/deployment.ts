@@ -8,7 +8,7 @@ import type { MachineFactory } from '../../ports/state-machine.ts';
 import type { TestCluster, TestClusterOptions, TestNodeOptions } from './api.ts';
 import { testCluster } from './test-cluster.ts';
 
-type Defined = MachineFactory & { readonly definition: { readonly version?: number | undefined } };
+type Defined = MachineFactory & { readonly definition: object };
 
 /** The argument of `checkDeployment`. */
 export interface DeploymentCheck<From, To> {
@@ -62,7 +62,7 @@ export async function checkDeployment<From extends Defined, To extends Defined>(
   const run: Run<From, To> = { check, cluster, machines, loadCount: 0, isSwitched: false };
   try {
     await step(run, 'before the deployment', async () => {});
-    await roll(run, 'the deployment with holdVersions', to, from.definition.version ?? 1);
+    await roll(run, 'the deployment with holdVersions', to, versionOf(from));
     await roll(run, 'the way back', from);
     await roll(run, 'the deployment', to);
     await step(run, 'at the switch', () => awaitSwitch(run));
@@ -161,7 +161,7 @@ async function checkEqual(node: KommanderNode): Promise<void> {
 
 async function awaitSwitch<From, To extends Defined>(run: Run<From, To>): Promise<void> {
   const { cluster, check } = run;
-  const wanted = check.to.definition.version ?? 1;
+  const wanted = versionOf(check.to);
   for (let count = 0; count < switchLooks.countMax; count++) {
     const { machines = [] } = await cluster.node().upgradeStatus();
     const { versions = [], heldBackBy = [] } = machines.find((each) => each.machine === name) ?? {};
@@ -172,4 +172,8 @@ async function awaitSwitch<From, To extends Defined>(run: Run<From, To>): Promis
     await cluster.advance(switchLooks.pauseMs);
   }
   throw new Error(`the partitions have not switched to version ${wanted}`);
+}
+
+function versionOf({ definition }: Defined): number {
+  return (definition as { readonly version?: number }).version ?? 1;
 }

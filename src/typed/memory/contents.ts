@@ -6,6 +6,7 @@ import { isObject } from '../../base/plain-object.ts';
 import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { firstHeader, type Header, mergedHeader, splitHeader } from '../service/header.ts';
+import { migrateTimers } from '../service/timer-migration.ts';
 import { type Version, type Versions, versionAt, versionsBetween } from '../service/versions.ts';
 import { JournalList } from './journal-list.ts';
 import { mapsOf, rangesOf } from './keyed.ts';
@@ -34,6 +35,7 @@ export function initialState(version: Version): object {
 
 /** @throws INVALID_OPTION, and what a migration throws */
 export function migrate(versions: Versions, contents: Contents, to: number): void {
+  migrateTimers(versions, contents.timers, { from: contents.header.version, to });
   for (const version of versionsBetween(versions, contents.header.version, to)) {
     const { migrate: step } = version.definition;
     const state = typeof step === 'function' ? step(contents.state) : undefined;

@@ -52,6 +52,10 @@ export class TimerHeap implements TimerTable {
     return this.heap[0];
   }
 
+  all(): Iterable<Timer> {
+    return this.heap.slice();
+  }
+
   /** Puts a timer into the free place `from`, and moves it up or down to where it belongs. */
   #settle(timer: HeapTimer, from: number): void {
     const { heap } = this;

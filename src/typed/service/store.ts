@@ -17,13 +17,15 @@ export interface Timer {
   readonly input: string;
 }
 
-/** No method looks at all timers. */
+/** Only `all` looks at all timers. */
 export interface TimerTable {
   /** Replaces the timer that has the same key and id. */
   set(timer: Timer): void;
   delete(key: string, id: string): void;
   /** The first timer by time, key and id. */
   first(): Timer | undefined;
+  /** For a switch. The caller may replace or delete the timer that it has just got. */
+  all(): Iterable<Timer>;
 }
 
 /** An event or a refusal. */

@@ -1,0 +1,84 @@
+// Takes pending timers through a switch. A timer runs the command of the version that its partition
+// has when it fires, so a version that drops or changes that command must say what becomes of it.
+
+import { isDeepStrictEqual, types } from 'node:util';
+import { watch } from '../../base/thenables.ts';
+import { reasonOf } from '../commands/thrown.ts';
+import { decodeValue, encodeValue } from './formats.ts';
+import { parsed, type Schema } from './schema.ts';
+import type { Timer, TimerTable } from './store.ts';
+import { type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
+
+interface Span {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Throws what `migrateTimer` throws. Without that function, no timer is looked at. */
+export function migrateTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
+  const steps = from === 0 ? [] : versionsBetween(versions, from, to);
+  if (steps.every(({ definition }) => definition.migrateTimer === undefined)) return;
+  for (const timer of timers.all()) {
+    let next: Timer | undefined = timer;
+    for (const version of steps) next &&= migrated(version, next);
+    if (next === undefined) timers.delete(timer.key, timer.id);
+    else if (next !== timer) timers.set(next);
+  }
+}
+
+/** Throws if a timer could not fire after the switch. It changes nothing. */
+export function checkTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
+  if (from === 0 || from >= to) return;
+  const steps = versionsBetween(versions, from, to);
+  for (const first of timers.all()) {
+    let timer: Timer | undefined = first;
+    for (const version of steps) {
+      timer &&= migrated(version, timer);
+      const problem = timer && problemOf(timer, version, versionAt(versions, version.number - 1));
+      if (problem === undefined) continue;
+      throw new Error(
+        `the timer "${first.id}" of the key "${first.key}" ${problem}; give version ${version.number} a migrateTimer that changes or cancels such timers`,
+      );
+    }
+  }
+}
+
+function migrated({ definition }: Version, timer: Timer): Timer | undefined {
+  const { key, id, dueMs, command } = timer;
+  const next = definition.migrateTimer?.({ key, id, command, input: decodeValue(timer.input) });
+  if (next === undefined) return timer;
+  if (next === 'cancel') return undefined;
+  if (typeof next?.command !== 'string')
+    throw new TypeError("migrateTimer must return { command, input }, 'cancel' or nothing");
+  return { key, id, dueMs, command: next.command, input: encodeValue(next.input) };
+}
+
+function problemOf(
+  { command, input }: Timer,
+  version: Version,
+  former: Version,
+): string | undefined {
+  const operation = version.commands.get(command);
+  if (operation === undefined) return `would fire "${command}", which is gone`;
+  const schema = operation.options?.input;
+  // A schema that transforms need not accept its own output, so the application has the last word.
+  const isTrusted =
+    version.definition.migrateTimer !== undefined ||
+    schema === former.commands.get(command)?.options?.input;
+  const misfit = isTrusted ? undefined : misfitOf(schema, input);
+  return misfit && `has an input that the new schema of "${command}" ${misfit}`;
+}
+
+function misfitOf(schema: Schema | undefined, input: string): string | undefined {
+  try {
+    const parsing = parsed(schema, decodeValue(input));
+    if (!types.isPromise(parsing)) {
+      const { value } = parsing as Awaited<typeof parsing>;
+      return isDeepStrictEqual(value, decodeValue(input)) ? undefined : 'would change';
+    }
+    watch(parsing, () => {});
+    return 'cannot check at once';
+  } catch (error) {
+    return `refuses (${reasonOf(error)})`;
+  }
+}
