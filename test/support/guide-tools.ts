@@ -13,9 +13,9 @@ export const guidePackages: readonly string[] = [
   ...['jest@30.5.2', '@swc/jest@0.2.39', '@swc/core@1.16.32'],
 ];
 
+/** What is appended to the guide's `app.ts`. */
 const requests = `
 import assert from 'node:assert/strict';
-import { app } from './app.ts';
 const post = (url, seats, headers) => app.inject({ method: 'POST', url, headers, body: { show: 'lear', seats } });
 const once = { 'idempotency-key': 'first' };
 assert.equal((await post('/offers', 5)).statusCode, 200);
@@ -36,16 +36,16 @@ export function guideProblems(project: string): [tool: string, problem: string |
   const files = new Map([
     ...filesOf('docs/start/first-service.md'),
     ...filesOf('docs/build/testing.md'),
-    ['requests.js', requests],
   ]);
   const forJest = files.get('shows.test.ts')?.replace("'vitest'", "'@jest/globals'");
+  files.set('app.ts', files.get('app.ts') + requests);
   mkdirSync(cwd);
   for (const [name, text] of files.set('jest.test.ts', forJest ?? ''))
     writeFileSync(path.join(cwd, name), text);
   const bin = path.join(project, 'node_modules/.bin');
   const env = { ...process.env, PATH: `${bin}${path.delimiter}${process.env.PATH}` };
   const commands = {
-    Fastify: 'node requests.js',
+    Fastify: 'node app.ts',
     esbuild:
       'esbuild try.ts --bundle --platform=node --format=esm --outfile=dist/try.mjs && node dist/try.mjs',
     Vitest: 'vitest run --root . shows.test.ts',
