@@ -3,15 +3,13 @@
 // more than the sync, so their files are left unallocated. Holes read as zeros, so readers see no
 // difference. A write into a hole can find the disk full, and is then taken back.
 
-import { blockBytes, blockEnd, blockStart } from '../files/direct-writes.ts';
+import { blockBytes, blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile } from '../files/files.ts';
 import type { SegmentStore } from './store.ts';
 import { witnessOffset } from './witness.ts';
 
 /** Batches are long from this average size on; in small segments, from a 128th of one. */
 const longBytesMax = 131_072;
-/** What is read at a time in order to erase it. */
-const erasedBytesMax = 1_048_576;
 
 function longBytesOf({ segmentBytes }: SegmentStore): number {
   return Math.min(segmentBytes >>> 7, longBytesMax);
@@ -55,26 +53,4 @@ export function fillAhead(
 /** Whether a write failed only because the disk had no block for a hole. */
 export function isHoleRefused({ files }: SegmentStore, error: unknown): boolean {
   return isOutOfSpace(error) && files.allowsHoles?.() === true;
-}
-
-/**
- * Makes the bytes `from … end - 1` zeros, without a sync. It needs no free space, because it skips
- * the blocks that are zeros already, and so all holes.
- */
-export async function erase(file: StoredFile, from: number, end: number): Promise<void> {
-  for (let position = from; position < end; ) {
-    const pieceEnd = Math.min(blockStart(position) + erasedBytesMax, end);
-    const bytes = await file.read({ position, byteLength: pieceEnd - position });
-    let usedFrom = position;
-    for (let at = position; at < pieceEnd; ) {
-      const next = Math.min(blockStart(at) + blockBytes, pieceEnd);
-      const isUsed = bytes.subarray(at - position, next - position).some((byte) => byte !== 0);
-      const usedEnd = isUsed ? next : at;
-      if ((!isUsed || next === pieceEnd) && usedEnd > usedFrom)
-        await file.write([new Uint8Array(usedEnd - usedFrom)], usedFrom);
-      if (!isUsed) usedFrom = next;
-      at = next;
-    }
-    position = pieceEnd;
-  }
 }

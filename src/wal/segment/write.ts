@@ -17,9 +17,10 @@ import { isEssential } from '../engine/reserve.ts';
 import { removeFrom, removeThrough, replaceRun } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { dropsLog, emptyPartition, partitionIn } from '../engine/stored-partition.ts';
+import { erase } from '../files/erase.ts';
 import type { StoredFile } from '../files/files.ts';
 import { type Cleaner, clean, noteMoved, planMoves } from './cleaner.ts';
-import { erase, fillAhead, isHoleRefused } from './holes.ts';
+import { fillAhead, isHoleRefused } from './holes.ts';
 import { addPlacedRun } from './places.ts';
 import {
   encodeBatchRecords,

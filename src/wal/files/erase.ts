@@ -1,0 +1,29 @@
+// Erases the remains of a write in a file that may have holes, on a disk that may be full.
+
+import { blockBytes, blockStart } from './direct-writes.ts';
+import type { StoredFile } from './files.ts';
+
+/** What is read at a time in order to erase it. */
+const erasedBytesMax = 1_048_576;
+
+/**
+ * Makes the bytes `from … end - 1` zeros, without a sync. It needs no free space, because it skips
+ * the blocks that are zeros already, and so all holes.
+ */
+export async function erase(file: StoredFile, from: number, end: number): Promise<void> {
+  for (let position = from; position < end; ) {
+    const pieceEnd = Math.min(blockStart(position) + erasedBytesMax, end);
+    const bytes = await file.read({ position, byteLength: pieceEnd - position });
+    let usedFrom = position;
+    for (let at = position; at < pieceEnd; ) {
+      const next = Math.min(blockStart(at) + blockBytes, pieceEnd);
+      const isUsed = bytes.subarray(at - position, next - position).some((byte) => byte !== 0);
+      const usedEnd = isUsed ? next : at;
+      if ((!isUsed || next === pieceEnd) && usedEnd > usedFrom)
+        await file.write([new Uint8Array(usedEnd - usedFrom)], usedFrom);
+      if (!isUsed) usedFrom = next;
+      at = next;
+    }
+    position = pieceEnd;
+  }
+}
