@@ -207,7 +207,7 @@ async function follow(
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     if (error.code !== 'CURSOR_GONE' || turn !== subscriber.turn) return;
-    // A subscription that has lost its turn may still move the hold.
+    // Even a hold may fail here, because a subscription that has lost its turn may still move it.
     const mayDrop = journal.keptBytes < roomy;
     const isDropped = isKommanderError(error, 'CURSOR_GONE') && error.details.reason === 'dropped';
     run.check(mayDrop && isDropped, keptRule, () => error.message);

@@ -9,6 +9,7 @@ import type { CommittedEntry, MachineFactory, StateMachine } from '../../../port
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import { checkCounted, checkForgetting } from '../checks/ranges.ts';
 import { newTally } from '../checks/tally.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
@@ -46,8 +47,10 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
   const of = `${nodeId} ${life.number} ${partitionId}`;
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
-  const store = isFixed(world, partitionId) ? undefined : storeOf(world, life, partitionId);
   const inner = world.play?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
+  // A node asks a temporary database for no `appliedIndex`, and so would not ask its wrapper.
+  const hasStore = !isFixed(world, partitionId) && instanceOf(inner)?.store === undefined;
+  const store = hasStore ? storeOf(world, life, partitionId) : undefined;
   const isAltered = (): boolean => world.play?.isAltered(inner) === true;
   const watched = watchedMachine({
     inner,
