@@ -26,6 +26,8 @@ export const thresholds = {
 
 /** Shares of a limit of memory. */
 export const memoryShares = {
+  /** Captures of states may fill memory up to here, which is below any refusal or finding. */
+  capturing: 0.6,
   /** From here on, V8 aborts a process that spends most of its time on collections. */
   heapFull: 0.8,
   /**

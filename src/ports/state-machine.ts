@@ -29,6 +29,18 @@ export interface CommittedEntry {
  */
 export type SnapshotBytes = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
+/** The method that the node calls after `captureWithin`. */
+export type CapturePurpose = 'snapshot' | 'stateDigest';
+
+/** Marks pieces that come from a capture, and so do not change with later entries. */
+export function asCaptured<Pieces extends object>(pieces: Pieces): Pieces {
+  return Object.assign(pieces, { isCaptured: true });
+}
+
+export function isCaptured(pieces: unknown): boolean {
+  return (pieces as { readonly isCaptured?: unknown } | undefined)?.isCaptured === true;
+}
+
 /** A state to restore. It can be read once, in pieces (`for await`) or as a whole. */
 export interface SnapshotData extends AsyncIterable<Uint8Array> {
   readonly byteLength: number;
@@ -207,6 +219,16 @@ export interface StateMachine {
    * the switch would throw. No entry is applied meanwhile.
    */
   tryVersion?(version: number): void | Promise<void>;
+  /**
+   * Lets a machine of `defineMachine` copy its state, within `roomBytes`, for the call that
+   * follows. Each step yields the bytes that the copy holds. If that call then returns pieces that
+   * are marked as captured, entries are applied while they are read. Other machines leave this
+   * method out.
+   */
+  captureWithin?(
+    purpose: CapturePurpose,
+    roomBytes: number,
+  ): Iterable<number> | AsyncIterable<number>;
 }
 
 /** One entry to write. */

@@ -25,7 +25,12 @@ import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
 import type { Blueprint } from '../ports/portable.ts';
 import type { Agenda } from '../ports/service-steps.ts';
-import type { MemoryUse, ProposalInput, StateMachine } from '../ports/state-machine.ts';
+import type {
+  CapturePurpose,
+  MemoryUse,
+  ProposalInput,
+  StateMachine,
+} from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -154,6 +159,8 @@ export interface MachineHandlers {
   agenda(id: PartitionId): Agenda | Promise<Agenda>;
   tryVersion(id: PartitionId, version: number): void | Promise<void>;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
+  /** Does all steps. @returns what the last one yields */
+  capture(id: PartitionId, purpose: CapturePurpose, roomBytes: number): Promise<number>;
   snapshot(id: PartitionId): Promise<SentSnapshot>;
   restore(id: PartitionId, data: SentState): Promise<void>;
   snapshotRange(id: PartitionId, range: SentRange): Promise<SentSnapshot>;
@@ -198,7 +205,9 @@ export interface Shape {
   readonly definitionId: number | undefined;
 }
 
-export type SentSnapshot = Uint8Array | CallbackId<Source<Uint8Array>>;
+export type SentSnapshot =
+  | Uint8Array
+  | { readonly source: CallbackId<Source<Uint8Array>>; readonly isCaptured: boolean };
 
 export interface SentState {
   readonly byteLength: number;

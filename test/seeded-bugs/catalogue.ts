@@ -255,7 +255,7 @@ export const seededBugs: readonly SeededBug[] = [
       {
         function: 'produceState',
         beside: 'takeDueSnapshot',
-        change: { condition: 'never', at: 2 },
+        change: { condition: 'never' },
       },
     ],
   },

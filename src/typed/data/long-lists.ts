@@ -52,6 +52,13 @@ export class Items<Item> {
     return (this.#parts[at >>> partBits] as Item[])[at & partMask] as Item;
   }
 
+  /** @param from takenCount … end @param end at most `length` */
+  slice(from: number, end: number): Item[] {
+    const items = new Array<Item>(end - from);
+    for (let at = from; at < end; at++) items[at - from] = this.at(at);
+    return items;
+  }
+
   /** Takes the oldest item that has not been taken yet. There must be one. */
   take(): Item {
     const at = this.takenCount++;

@@ -58,6 +58,10 @@ export function checkPrimitive(value: unknown): void {
     throw new NotDataError(kindOf(value));
 }
 
+export function isBytes(kind: Kind): boolean {
+  return kind === 'Uint8Array' || kind === 'Buffer';
+}
+
 export function protectionOf(object: object): Protection | undefined {
   if (Object.isExtensible(object)) return undefined;
   if (ArrayBuffer.isView(object) || !Object.isSealed(object)) return 'closed';
@@ -171,13 +175,18 @@ function withProperties(cells: unknown[], object: object, keys: readonly string[
   return cells;
 }
 
-function arrayRow(array: readonly unknown[], keyLists: KeyLists): Row {
+/** Whether an array has at most a batch of items, and neither holes nor named properties. */
+export function isShortAndDense(array: readonly unknown[]): boolean {
   const { length } = array;
   let isDense = length <= batchLength && Object.values(array).length === length;
   for (let at = 0; isDense && at < length; at++) isDense = at in array;
-  return isDense
+  return isDense;
+}
+
+function arrayRow(array: readonly unknown[], keyLists: KeyLists): Row {
+  return isShortAndDense(array)
     ? { kind: 'Array', cells: array, rest: undefined }
-    : propertiesRow('Sparse', array, keyLists, [length]);
+    : propertiesRow('Sparse', array, keyLists, [array.length]);
 }
 
 /** Avoids listing the array's keys, which V8 does in one step, with a string for each item. */

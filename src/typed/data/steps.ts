@@ -45,6 +45,7 @@ export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
 export function lettingGo(steps: Steps): IterableIterator<Uint8Array> {
   let open: Steps | undefined = steps;
   const end = (): IteratorReturnResult<undefined> => {
+    open?.return();
     open = undefined;
     return { done: true, value: undefined };
   };

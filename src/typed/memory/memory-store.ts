@@ -3,9 +3,15 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { nextTurn } from '../../base/sleep.ts';
-import type { CommittedEntry, MemoryUse, SnapshotData } from '../../ports/state-machine.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { copyOf } from '../data/copy.ts';
+import {
+  asCaptured,
+  type CapturePurpose,
+  type CommittedEntry,
+  type MemoryUse,
+  type SnapshotData,
+} from '../../ports/state-machine.ts';
 import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
 import type { Instance } from '../instance.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
@@ -18,7 +24,13 @@ import {
   versionsBetween,
 } from '../service/versions.ts';
 import { decodeFocus } from '../state/outline.ts';
-import { codecStore, type StateStore, tableStore } from '../state/state-store.ts';
+import {
+  type CapturedState,
+  codecStore,
+  type StateStore,
+  tableStore,
+} from '../state/state-store.ts';
+import { capturing } from './capturing.ts';
 import {
   type Contents,
   contentsOf,
@@ -40,6 +52,15 @@ interface Kept {
   readonly journal: JournalRecord[];
 }
 
+/** The present contents, captured. */
+interface Captured {
+  readonly state: CapturedState;
+  /** Undefined in a plain version. */
+  readonly kept: CapturedState | undefined;
+  /** Whether a snapshot was made of it. It then serves only the digest of that checkpoint. */
+  isTaken: boolean;
+}
+
 /**
  * A new state is encoded on trial after 1, 2, 4, … commands, up to this number. A state that cannot
  * be stored thus fails in the application's first test, and not at its first checkpoint.
@@ -59,6 +80,7 @@ export class MemoryStore implements ServiceStore {
   /** The commands applied since the state was created or restored. */
   #appliedCount = 0;
   #isNew = true;
+  #captured: Captured | undefined;
 
   /** @throws INVALID_OPTION the initial state cannot be stored */
   constructor(versions: Versions, instance: Pick<Instance<object>, 'checkHeap'> = {}) {
@@ -72,7 +94,8 @@ export class MemoryStore implements ServiceStore {
     const state = this.#states.first(initialState(version));
     this.#contents = contentsOf(state, firstHeader(oldest.isPlain ? 1 : 0));
     this.methods = {
-      snapshot: () => this.#bytes(this.#contents, 'snapshot'),
+      captureWithin: (purpose, roomBytes) => this.#capture(purpose, roomBytes),
+      snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
       memoryUse: () => this.#memoryUse(),
       tryVersion: (number) => this.#tryVersion(number, instance),
@@ -167,12 +190,48 @@ export class MemoryStore implements ServiceStore {
   }
 
   #noteChange(): void {
+    this.#captured = undefined;
     this.#states.noteChange();
     this.#kept.noteChange();
   }
 
   #isPlain({ version }: Header): boolean {
     return version === 1 && this.#versions.oldest.isPlain;
+  }
+
+  *#capture(purpose: CapturePurpose, roomBytes: number): Iterable<number> {
+    const isKnown = this.#captured?.isTaken || this.#states.knowsDigest?.();
+    if (purpose === 'stateDigest' && isKnown) return;
+    this.#captured = undefined;
+    if (this.header.version === 0) return;
+    const sections = [{ store: this.#states, value: this.state }];
+    if (!this.#isPlain(this.header))
+      sections.push({ store: this.#kept, value: keptOf(this.#contents) });
+    const [state, kept] = (yield* capturing(sections, roomBytes)) ?? [];
+    if (state === undefined) yield 0;
+    else this.#captured = { state, kept, isTaken: false };
+  }
+
+  #snapshot(): Pieces {
+    const captured = this.#captured;
+    if (captured === undefined || captured.isTaken) {
+      this.#captured = undefined;
+      return this.#bytes(this.#contents, 'snapshot');
+    }
+    captured.isTaken = true;
+    return asCaptured(lettingGo(this.#capturedSnapshot(captured)));
+  }
+
+  /** A snapshot that is given up must not leave its capture in an idle replica. */
+  *#capturedSnapshot(captured: Captured): Steps {
+    const { state, kept } = captured;
+    let isWhole = false;
+    try {
+      yield* kept ? encodeSections(kept.snapshot(), () => state.snapshot()) : state.snapshot();
+      isWhole = true;
+    } finally {
+      if (!isWhole && this.#captured === captured) this.#captured = undefined;
+    }
   }
 
   /** A state without a version is left out, because it depends on this node's code. */
@@ -212,6 +271,10 @@ export class MemoryStore implements ServiceStore {
   }
 
   #digest(): Iterable<Uint8Array> | undefined {
+    const captured = this.#captured;
+    this.#captured = undefined;
+    if (captured !== undefined)
+      return asCaptured(lettingGo(joined(captured.kept?.digest() ?? [], captured.state.digest())));
     const { header } = this;
     const ofState = header.version === 0 ? [] : this.#states.digest(this.state);
     if (ofState === undefined) return undefined;

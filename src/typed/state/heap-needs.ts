@@ -33,9 +33,14 @@ const sampledObjectsMax = 128;
 const sampledItemsMax = 8;
 const sampledPropertiesMax = 64;
 
-/** Notes the findings of a snapshot or digest. */
+/** The number of objects that a sample of the state estimates. */
+export function sampledCountOf(state: object): number {
+  return sampleOf(state).objectCount;
+}
+
+/** Notes the findings of a snapshot or digest, with `sampledCountOf` the state that it has seen. */
 export function measureOf(
-  state: object,
+  sampledCount: number,
   found: {
     readonly objectCount: number;
     readonly rememberedCount: number;
@@ -46,7 +51,7 @@ export function measureOf(
   const laterCount = objectCount - firstCountMax;
   return {
     objectCount,
-    sampledCount: sampleOf(state).objectCount,
+    sampledCount,
     lookAlikeShare:
       laterCount > 0 ? Math.min(1, (rememberedCount - firstCountMax) / laterCount) : undefined,
     largest: largest && new WeakRef(largest),
@@ -70,7 +75,11 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
       yield pause;
     }
   }
-  return measureOf(state, { objectCount: objects.length, rememberedCount, largest });
+  return measureOf(sampledCountOf(state), {
+    objectCount: objects.length,
+    rememberedCount,
+    largest,
+  });
 }
 
 /**

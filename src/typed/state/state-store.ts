@@ -1,6 +1,7 @@
 // Writes, reads, hashes and measures the whole state of a typed machine, either as a table or with
 // the application's `stateCodec`. `memory-store.ts` decides which state is the present one.
 
+import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import type { Codec, MemoryUse, SnapshotData } from '../../ports/state-machine.ts';
@@ -8,6 +9,8 @@ import { copyOf } from '../data/copy.ts';
 import { Hash } from '../data/hash.ts';
 import { NotDataError } from '../data/rows.ts';
 import { finished, finishedInTurns, lettingGo, type Steps, silent } from '../data/steps.ts';
+import type { Capture } from '../table/capture.ts';
+import { capturedTableOf } from '../table/captured-rows.ts';
 import { tableIn } from '../table/data-codec.ts';
 import { fold, type Graph } from '../table/graph.ts';
 import { TableReader } from '../table/reader.ts';
@@ -18,6 +21,7 @@ import {
   type Measure,
   measureOf,
   restoredMeasureOf,
+  sampledCountOf,
 } from './heap-needs.ts';
 import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
@@ -41,10 +45,22 @@ export interface StateStore<State> {
   /** Yields an empty piece per 64 KiB of state, then the hash. Undefined if it is not compared. */
   digest(state: State): Steps | undefined;
   outline(state: State, focus: Focus): Steps;
+  /** Whether the next digest comes from the last snapshot, and so takes no step. */
+  knowsDigest?(): boolean;
+  /** Takes over a capture of the present state. A store with a codec lacks this method. */
+  captured?(state: State, capture: Capture): CapturedState;
   /** Must be called before the state changes. */
   noteChange(): void;
   /** @param commandCount the commands applied since the state was created or restored */
   memoryUse(state: State | undefined, commandCount: number): MemoryUse;
+}
+
+/** A state as it was, whatever is applied to it later. */
+export interface CapturedState {
+  /** May be called once, and before `digest`. */
+  snapshot(): Steps;
+  /** Takes no step if it is read after the whole snapshot. */
+  digest(): Steps;
 }
 
 /** The pieces that `tryOut` encodes. */
@@ -63,16 +79,38 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
   /** The reader of the running restore. */
   let reader: TableReader | undefined;
 
-  function* measured(state: State): Steps<Graph> {
-    const { graph, byteLength, rememberedCount, largest } = yield* explained(tableOf(state));
+  function* measured(table: Steps<WrittenTable>, sampledCount: () => number): Steps<Graph> {
+    const { graph, byteLength, rememberedCount, largest } = yield* explained(table);
+    const objectCount = graph.edgeEnds.length;
     stateBytes = byteLength;
-    measure = measureOf(state, { objectCount: graph.edgeEnds.length, rememberedCount, largest });
+    measure = measureOf(sampledCount(), { objectCount, rememberedCount, largest });
     return graph;
+  }
+
+  const written = (state: State): Steps<Graph> =>
+    measured(tableOf(state), () => sampledCountOf(state));
+
+  /** @param held is dropped as soon as its table is written */
+  function capturedState(held: Capture | undefined, sampledCount: number): CapturedState {
+    let digest: Uint8Array | undefined;
+    function* snapshot(): Steps {
+      if (held === undefined) return;
+      const graph = yield* measured(capturedTableOf(held), () => sampledCount);
+      if (isCompared) digest = yield* digestOf(graph);
+      held = undefined;
+    }
+    return {
+      snapshot,
+      *digest() {
+        yield* silent(snapshot());
+        yield must(digest, 'only a state that is compared is asked for its digest');
+      },
+    };
   }
 
   function* snapshotOf(state: State): Steps {
     snapshotDigest = undefined;
-    const graph = yield* measured(state);
+    const graph = yield* written(state);
     if (isCompared) snapshotDigest = yield* digestOf(graph);
   }
 
@@ -102,10 +140,15 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     *digest(state) {
       const known = snapshotDigest;
       snapshotDigest = undefined;
-      yield known ?? (yield* digestOf(yield* silent(measured(state))));
+      yield known ?? (yield* digestOf(yield* silent(written(state))));
     },
     *outline(state, focus) {
       yield jsonBytes(yield* explained(outlineOf(state, focus)));
+    },
+    knowsDigest: () => snapshotDigest !== undefined,
+    captured(state, capture) {
+      snapshotDigest = undefined;
+      return capturedState(capture, sampledCountOf(state));
     },
     noteChange() {
       snapshotDigest = undefined;

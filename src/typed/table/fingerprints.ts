@@ -9,7 +9,7 @@ import { ObjectTable } from '../data/long-lists.ts';
 import { type KeyLists, keysOf } from '../data/rows.ts';
 
 /** How many values of an object, and characters at each end of a text, go into a fingerprint. */
-const sampleLength = 32;
+export const sampleLength = 32;
 
 /** Gives the fingerprints of one walk. */
 export class Fingerprints {

@@ -10,6 +10,8 @@ import {
   keysOf,
   NotDataError,
   nextBatch,
+  type Protection,
+  protectionOf,
   type Row,
   rowAtOnce,
   rowInSteps,
@@ -20,8 +22,25 @@ import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
 /** This many objects are remembered by identity. Only a larger value needs a census. */
 export const firstCountMax = 32_768;
 
-export class RowNumbers {
+/** Where the writer gets its rows: from the value itself, or from a capture of it. */
+export interface Rows {
   /** The objects in the order of their numbers. The writer takes them. */
+  readonly objects: Items<object>;
+  /** The number of objects that are remembered by identity. */
+  readonly rememberedCount: number;
+  /** A measure of the time that fingerprints and tables have taken. */
+  readonly work: number;
+  /** Work that must be done before the next `numberOf`, if there is any. */
+  dueSteps?(): Steps | undefined;
+  /** The number of the row that the next reference leads to. A new object gets the next number. */
+  numberOf(object: object): number;
+  /** These three describe the object that was taken last. The first is as `rowAtOnce`. */
+  rowOf(object: object): Row | undefined;
+  protectionOf(object: object): Protection | undefined;
+  bytesOf(object: object): Uint8Array;
+}
+
+export class RowNumbers implements Rows {
   readonly objects: Items<object> = new Items();
   readonly #first = new Map<object, number>();
   readonly #lookAlikes = new ObjectTable<number>('inSteps');
@@ -34,22 +53,31 @@ export class RowNumbers {
     this.#fingerprints = new Fingerprints(keyLists);
   }
 
-  /** Whether `takeCensus` must come before the next `numberOf`. */
-  get needsCensus(): boolean {
-    return this.#counts === undefined && this.#first.size === firstCountMax;
-  }
-
-  /** The number of objects that are remembered by identity. */
   get rememberedCount(): number {
     return this.#first.size + this.#lookAlikes.size;
   }
 
-  /** A measure of the time that fingerprints and tables have taken. */
   get work(): number {
     return this.#fingerprints.work + this.#lookAlikes.work;
   }
 
-  /** The number of an object's row. A new object gets the next number. */
+  dueSteps(): Steps | undefined {
+    const isDue = this.#counts === undefined && this.#first.size === firstCountMax;
+    return isDue ? this.#takeCensus() : undefined;
+  }
+
+  rowOf(object: object): Row | undefined {
+    return rowAtOnce(object, this.#keyLists);
+  }
+
+  protectionOf(object: object): Protection | undefined {
+    return protectionOf(object);
+  }
+
+  bytesOf(object: object): Uint8Array {
+    return object as Uint8Array;
+  }
+
   numberOf(object: object): number {
     const first = this.#first.get(object);
     if (first !== undefined) return first;
@@ -70,7 +98,7 @@ export class RowNumbers {
   }
 
   /** Counts the fingerprint of every reference to an object that has no number yet. */
-  *takeCensus(): Steps {
+  *#takeCensus(): Steps {
     const census: Census = {
       counts: new FingerprintCounts(),
       waiting: new Items(),

@@ -10,19 +10,17 @@ import {
   checkPrimitive,
   flatRowOf,
   isPrimitive,
+  isBytes,
   type KeyLists,
-  type Kind,
   kinds,
   NotDataError,
   nextBatch,
-  protectionOf,
   type Row,
-  rowAtOnce,
   rowInSteps,
 } from '../data/rows.ts';
 import { type Steps, stepWork } from '../data/steps.ts';
 import { type Graph, newGraph, routeTo } from './graph.ts';
-import { RowNumbers } from './row-numbers.ts';
+import { RowNumbers, type Rows } from './row-numbers.ts';
 import { pieceBytes, TableText } from './text.ts';
 
 /** What is known of a value once it is written. */
@@ -45,7 +43,7 @@ interface Writer {
   /** The hash of the row that is being written, without the rows that it refers to. */
   readonly hash: Hash;
   readonly graph: Graph;
-  readonly numbers: RowNumbers;
+  readonly numbers: Rows;
   readonly keyLists: KeyLists;
   /** The size of the present line: the characters of its texts, and 4 for each cell. */
   size: number;
@@ -59,15 +57,16 @@ interface Writer {
  * The table of a value, in pieces that the caller may keep. Some pieces may be empty. If the value
  * changes between two pieces, the table has only some of the changes, but can still be read.
  *
+ * @param rows stands for the objects of `root`
  * @throws NotDataError with the path
  */
-export function* tableOf(root: unknown): Steps<WrittenTable> {
+export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
   const keyLists: KeyLists = new Map();
   const writer: Writer = {
     text: new TableText(),
     hash: new Hash(),
     graph: newGraph(),
-    numbers: new RowNumbers(keyLists),
+    numbers: rows ?? new RowNumbers(keyLists),
     keyLists,
     size: 0,
     work: 0,
@@ -125,9 +124,9 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
   let largestCount = 0;
   while (objects.takenCount < objects.length) {
     const object = objects.take();
-    const row = rowAtOnce(object, keyLists) ?? (yield* rowInSteps(object, keyLists));
+    const row = numbers.rowOf(object) ?? (yield* rowInSteps(object, keyLists));
     beginRow(writer, object, row);
-    if (isBytes(row.kind)) yield* writeBytes(writer, object as Uint8Array);
+    if (isBytes(row.kind)) yield* writeBytes(writer, numbers.bytesOf(object));
     let count = 0;
     for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
       // A short array is its own batch, and a read may wrongly change its length.
@@ -135,7 +134,8 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
       for (let at = 0; at < length; at++) {
         const cell = cells[at];
         if (isObject(cell)) {
-          if (numbers.needsCensus) yield* numbers.takeCensus();
+          const due = numbers.dueSteps?.();
+          if (due !== undefined) yield* due;
           writeReference(writer, cell);
         } else if (isLongText(cell)) yield* writeLongText(writer, cell);
         else writePrimitive(writer, cell);
@@ -149,10 +149,6 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
     if (row.rest !== undefined && count > largestCount) [largest, largestCount] = [object, count];
   }
   return largest;
-}
-
-function isBytes(kind: Kind): boolean {
-  return kind === 'Uint8Array' || kind === 'Buffer';
 }
 
 function isLongText(value: unknown): value is string {
@@ -174,7 +170,7 @@ function beginRow(writer: Writer, object: object, { kind }: Row): void {
   if (isNewLine) writer.size = 0;
   text.signs(isNewLine ? ']\n[["' : ',["');
   hash.reset();
-  const protection = protectionOf(object);
+  const protection = writer.numbers.protectionOf(object);
   if (protection !== undefined) {
     text.signs(`${protection}","`);
     hash.primitive(protection);

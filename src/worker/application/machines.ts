@@ -1,5 +1,6 @@
 // The application's state machines, and the calls of the node's thread to them.
 
+import { nextTurn } from '../../base/sleep.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
@@ -19,8 +20,10 @@ import type {
   SnapshotData,
   StateMachine,
 } from '../../ports/state-machine.ts';
+import { isCaptured } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import type { ApplyBug } from '../../typed/instance.ts';
 import { instanceOf } from '../../typed/machine.ts';
 import { entriesOf, type FlatEntries } from '../entries.ts';
@@ -97,6 +100,12 @@ export class Machines {
       agenda: (id) => of(id).agenda(),
       tryVersion: (id, version) => of(id).tryVersion(version),
       apply: (id, entries) => this.#apply(of(id), id, entries),
+      async capture(id, purpose, roomBytes) {
+        let heldBytes = 0;
+        for await (heldBytes of of(id).captureWithin(purpose, roomBytes))
+          await nextTurn(systemClock);
+        return heldBytes;
+      },
       snapshot: async (id) => sentSnapshot(channel, await of(id).snapshot()),
       async restore(id, data) {
         await of(id).restore(dataOf(channel, data));
@@ -151,6 +160,7 @@ export class Machines {
         resultCodec: true,
         snapshot: machine.snapshot !== undefined,
         concurrentSnapshots: machine.concurrentSnapshots === true,
+        captureWithin: machine.captureWithin !== undefined,
         restore: machine.restore !== undefined,
         snapshotRange: machine.snapshotRange !== undefined,
         restoreRange: machine.restoreRange !== undefined,
@@ -213,7 +223,7 @@ function sentSnapshot(channel: ChannelToThread, bytes: SnapshotBytes): SentSnaps
     channel.unregister(source);
     return sendAll(channel, sink, bytes);
   });
-  return source;
+  return { source, isCaptured: isCaptured(bytes) };
 }
 
 function dataOf(channel: ChannelToThread, { byteLength, source }: SentState): SnapshotData {

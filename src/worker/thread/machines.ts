@@ -17,6 +17,7 @@ import type {
   SnapshotData,
   StateMachine,
 } from '../../ports/state-machine.ts';
+import { asCaptured } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { instanceKey } from '../../typed/machine.ts';
@@ -187,6 +188,9 @@ export class StandIns {
       resultCodec: standInCodec(id),
       snapshot: async () => bytesOf(channel, await channel.call('snapshot', id)),
       concurrentSnapshots: true,
+      async *captureWithin(purpose, roomBytes) {
+        yield await channel.call('capture', id, purpose, roomBytes);
+      },
       restore: (data) =>
         replaceState(channel, this.gauge, data, (state) => channel.call('restore', id, state)),
       snapshotRange: async (range) =>
@@ -238,9 +242,9 @@ function shaped(machine: StateMachine, { has, definitionId }: Shape): StateMachi
 }
 
 function bytesOf(channel: ChannelToApplication, sent: SentSnapshot): SnapshotBytes {
-  return typeof sent === 'number'
-    ? receiveAll<Uint8Array>(channel, (sink) => channel.call(sent, sink))
-    : sent;
+  if (sent instanceof Uint8Array) return sent;
+  const pieces = receiveAll<Uint8Array>(channel, (sink) => channel.call(sent.source, sink));
+  return sent.isCaptured ? asCaptured(pieces) : pieces;
 }
 
 async function replaceState(

@@ -3,6 +3,7 @@
 
 import { createHash } from 'node:crypto';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
+import { isCaptured } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -17,8 +18,10 @@ import {
   slicingSink,
 } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
+import { captureState } from '../memory/capturing.ts';
 import { stateBytesOf } from '../memory/state-sizes.ts';
 import { addPause, cancelPause } from '../pauses.ts';
+import { turnMsMax } from '../snapshots/writing.ts';
 import type { Pause } from '../state/apply.ts';
 import { comparisonsOf, type Sample, type Sampling } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
@@ -105,7 +108,13 @@ export function sampleOf(
   if (samplings.length === samplingsMax) samplings.shift()?.cancel();
   const { promise: sample, resolve } = Promise.withResolvers<Sample>();
   const miss = (): void => resolve({ kind: 'missed' });
-  const pause: Pause = { index, miss, run: () => take(replicas, partition, request).then(resolve) };
+  const run = (): Promise<void> =>
+    new Promise((resume, reject) => {
+      take(replicas, partition, { ...request, resume })
+        .then(resolve)
+        .then(resume, reject);
+    });
+  const pause: Pause = { index, miss, run };
   const cancel = (): void => {
     cancelPause(partition.applying, pause);
     miss();
@@ -127,16 +136,21 @@ async function withinElection(replicas: Replicas, sample: Promise<Sample>): Prom
   return await Promise.race([sample, pending]).finally(() => timer.cancel());
 }
 
+interface Taking extends SampleRequest {
+  /** Lets the replica apply entries before the sample is complete. */
+  readonly resume: () => void;
+}
+
 /** Never rejects: a state machine that cannot give a digest may still apply entries. */
-async function take(
-  replicas: Replicas,
-  partition: Partition,
-  request: SampleRequest,
-): Promise<Sample> {
+async function take(replicas: Replicas, partition: Partition, request: Taking): Promise<Sample> {
+  const { machine } = partition;
+  let endCapture: (() => void) | undefined;
   const known = comparisonsOf(replicas.comparisons, partition.id);
   replicas.comparisons.samplingCount += 1;
   try {
     const { focus } = request;
+    if (focus === undefined && machine?.captureWithin !== undefined)
+      endCapture = await captureState(replicas, machine, 'stateDigest');
     const bytes = await (focus === undefined
       ? digestOf(replicas, partition, request)
       : outlineOf(replicas, partition, focus));
@@ -154,6 +168,7 @@ async function take(
     known.failure = reason;
     return refused(`its state machine gave no digest: ${reason}`);
   } finally {
+    endCapture?.();
     replicas.comparisons.samplingCount -= 1;
   }
 }
@@ -162,11 +177,16 @@ async function take(
 async function digestOf(
   replicas: Replicas,
   partition: Partition,
-  { isOnlyIfSmall }: SampleRequest,
+  { isOnlyIfSmall, resume }: Taking,
 ): Promise<Uint8Array | Sample> {
   const { comparisons } = replicas;
   const source = await partition.machine?.stateDigest?.();
   if (source === undefined) return refused(noDigest);
+  if (isCaptured(source)) {
+    resume();
+    // The snapshot of a checkpoint yields the digest of the same capture for free.
+    await partition.snapshots.taking;
+  }
   const hash = createHash('sha256');
   let workBytes = 0;
   const isWhole = await readPieces(replicas, source, (piece) => {
@@ -215,7 +235,10 @@ async function readPieces(
   const append = async (piece: Uint8Array): Promise<void> => {
     isWanted &&= use(piece);
   };
-  const sink = slicingSink({ append }, takingTurns(replicas));
+  const sink = slicingSink(
+    { append },
+    takingTurns(replicas, isCaptured(source) ? turnMsMax : undefined),
+  );
   try {
     await appendAll(sink, stream, () => !isWanted || isHostStopped(replicas));
   } finally {

@@ -7,6 +7,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isCaptured } from '../../../ports/state-machine.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
@@ -26,6 +27,7 @@ import { machineFailed } from '../apply/machine-failed.ts';
 import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
+import { captureState } from '../memory/capturing.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -136,25 +138,31 @@ async function produceState(
 ): Promise<void> {
   const machine = must(partition.machine, 'only a partition with a state machine has a state');
   const ledger = ledgerBytes(partition.ledger);
-  let isFixed = machine.concurrentSnapshots === true;
+  let source: unknown;
   let stream: StateStream;
+  let endCapture: (() => void) | undefined;
   try {
-    const source = await machine.snapshot?.();
-    if (source instanceof Uint8Array) isFixed = true;
+    endCapture = machine.captureWithin && (await captureState(replicas, machine, 'snapshot'));
+    source = await machine.snapshot?.();
     stream = await openStateStream(source);
   } catch (error) {
+    endCapture?.();
     done(undefined);
     throw snapshotFailed(partition, place, error);
   }
   let failure: KommanderError | undefined;
   const use = (snapshot: Snapshot): void => useSnapshot(replicas, partition, snapshot);
-  const work = store(replicas, partition, place, { ledger, stream, use })
+  const isInBackground = machine.concurrentSnapshots === true || isCaptured(source);
+  const work = store(replicas, partition, place, { ledger, stream, isInBackground, use })
     .then((reason) => {
       failure = reason;
     })
-    .finally(() => done(failure));
+    .finally(() => {
+      endCapture?.();
+      done(failure);
+    });
   trackWork(replicas, work);
-  if (!isFixed) return work;
+  if (!isInBackground && !(source instanceof Uint8Array)) return work;
   work.catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 
@@ -216,8 +224,7 @@ async function write(
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
     isHostStopped(replicas) || partition.stopped !== undefined || place.index < log.compactedIndex;
-  const isInBackground = partition.machine?.concurrentSnapshots === true;
-  const written = await writeState(replicas, source, { name, isOver, isInBackground });
+  const written = await writeState(replicas, source, { name, isOver });
   if (written === undefined) return undefined;
   partition.snapshots.names.add(name);
   return encodeDescriptor({ ...written, ...place.descriptor });

@@ -15,11 +15,16 @@ const writesMax = 4;
  * Time for which a snapshot in the background may keep the event loop. It is short, because a
  * client's write needs about ten turns.
  */
-const turnMsMax = 2;
+export const turnMsMax = 2;
 
 export interface SnapshotSource {
   readonly ledger: Iterable<Uint8Array> | undefined;
   readonly stream: StateStream | undefined;
+  /**
+   * Whether entries are applied while the snapshot is written. Otherwise they wait, and the
+   * snapshot should end as soon as it can.
+   */
+  readonly isInBackground?: boolean;
 }
 
 export interface WrittenSnapshot {
@@ -30,11 +35,6 @@ export interface WrittenSnapshot {
 interface Writing {
   readonly name: string;
   readonly isOver: () => boolean;
-  /**
-   * Whether entries are applied while the snapshot is written. Otherwise they wait, and the
-   * snapshot should end as soon as it can.
-   */
-  readonly isInBackground?: boolean;
 }
 
 /**
@@ -43,8 +43,8 @@ interface Writing {
  */
 export async function writeState(
   replicas: Replicas,
-  { ledger, stream }: SnapshotSource,
-  { name, isOver, isInBackground }: Writing,
+  { ledger, stream, isInBackground }: SnapshotSource,
+  { name, isOver }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
   const writer = await replicas.wal.snapshots.create(name);
   try {

@@ -35,6 +35,8 @@ export interface MemoryWatch {
   admittedBytes: number;
   /** The node's count of applied entries at the last measurement. */
   appliedEntries: number;
+  /** What the captures of states hold, and the room of those that are being taken. */
+  capturedBytes: number;
 }
 
 export function newMemoryWatch(): MemoryWatch {
@@ -55,5 +57,6 @@ export function newMemoryWatch(): MemoryWatch {
     phase: 'writing',
     admittedBytes: 0,
     appliedEntries: 0,
+    capturedBytes: 0,
   };
 }

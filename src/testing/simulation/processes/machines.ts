@@ -69,7 +69,12 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     stallEnd: () => world.trial?.cured,
-    giving: oneOf(streamOf(settings.seed, `giving ${of}`), ['whole', 'inPieces', 'concurrently']),
+    giving: oneOf(streamOf(settings.seed, `giving ${of}`), [
+      'whole',
+      'inPieces',
+      'concurrently',
+      'captured',
+    ]),
     // Nodes that copy ranges in memory work beside nodes that do not.
     tallyOf:
       streamOf(settings.seed, `copying ${nodeId}`).below(3) === 0

@@ -15,6 +15,7 @@ import type {
   SnapshotData,
   StateMachine,
 } from '../../../ports/state-machine.ts';
+import { asCaptured } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { instanceOf } from '../../../typed/machine.ts';
@@ -46,8 +47,11 @@ export interface WatchedMachine {
   readonly place: AppliedPlace;
 }
 
-/** How a machine gives its state: at once, or in pieces, with or without entries in between. */
-export type Giving = 'whole' | 'inPieces' | 'concurrently';
+/**
+ * How a machine gives its state: at once, or in pieces, with or without entries in between. After a
+ * capture, entries may also come between the pieces of its digest.
+ */
+export type Giving = 'whole' | 'inPieces' | 'concurrently' | 'captured';
 
 /** The machine continues, its process dies, or its store fails. */
 export type MachineFate = 'goesOn' | 'dies' | 'fails';
@@ -97,6 +101,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   const inner = tally ?? options.inner;
   let place: AppliedPlace = appliedNothing;
   let isGiving = false;
+  let hasCapture = false;
   let isOpened = false;
   const onDisk =
     options.store === undefined
@@ -182,6 +187,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return index;
   }
 
+  /** One capture in four finds no room. */
+  async function* captureWithin(): AsyncGenerator<number> {
+    const delayMs = options.delayMs();
+    isGiving = true;
+    if (delayMs > 0) await pause(delayMs);
+    isGiving = false;
+    hasCapture = options.random.below(4) > 0;
+    yield hasCapture ? 1 : 0;
+  }
+
   async function snapshot(): Promise<SnapshotBytes> {
     const { index, chain } = place;
     options.gives(index);
@@ -195,7 +210,9 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
     options.digests();
-    return inner.stateDigest?.();
+    const digest = await inner.stateDigest?.();
+    hasCapture &&= digest !== undefined;
+    return digest && hasCapture ? given(await bytesOfSnapshot(digest)) : digest;
   }
 
   async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
@@ -215,20 +232,33 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     writer.raw(state);
     writer.raw(new Uint8Array(padding));
     const bytes = checksummed(writer.finish());
-    return options.giving === 'whole' ? bytes : pieces(bytes);
+    return options.giving === 'whole' ? bytes : given(bytes, 'snapshot');
   }
 
-  async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-    isGiving = options.giving === 'inPieces';
+  function given(bytes: Uint8Array, work?: MachineWork): SnapshotBytes {
+    const source = pieces(bytes, {
+      work,
+      isAlone: !hasCapture && options.giving !== 'concurrently',
+    });
+    if (hasCapture) asCaptured(source);
+    hasCapture = false;
+    return source;
+  }
+
+  async function* pieces(
+    bytes: Uint8Array,
+    { work, isAlone }: { readonly work: MachineWork | undefined; readonly isAlone: boolean },
+  ): AsyncGenerator<Uint8Array> {
+    if (isAlone) isGiving = true;
     try {
       for (let at = 0; at < bytes.byteLength; at += pieceBytes) {
         const delayMs = options.delayMs();
         if (delayMs > 0) await pause(delayMs);
-        await pass('snapshot');
+        if (work !== undefined) await pass(work);
         yield bytes.subarray(at, at + pieceBytes);
       }
     } finally {
-      isGiving = false;
+      if (isAlone) isGiving = false;
     }
   }
 
@@ -284,6 +314,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       apply,
       ...(inner.snapshot === undefined ? {} : { snapshot }),
       concurrentSnapshots: options.giving === 'concurrently',
+      ...(options.giving === 'captured' && { captureWithin }),
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
       ...(inner.stateDigest === undefined ? {} : { stateDigest }),

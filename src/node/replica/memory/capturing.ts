@@ -1,0 +1,56 @@
+// Lets a state machine capture its state, so that entries need not wait for its snapshot or digest.
+// A capture needs more than the machine's spare heap, so it gets only memory that is plainly free.
+// Without that memory, entries wait.
+
+import { memoryShares } from '../../../base/thresholds.ts';
+import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
+import { isHostStopped } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { takingTurns } from '../turns.ts';
+
+/**
+ * No entry may be applied until this function and the machine's method for `purpose` have returned.
+ *
+ * @returns a function that must be called once, when the pieces have been read or given up
+ * @throws what the machine throws
+ */
+export async function captureState(
+  replicas: Replicas,
+  machine: StateMachine,
+  purpose: CapturePurpose,
+): Promise<() => void> {
+  const { memory } = replicas;
+  // The other half is for captures that begin meanwhile.
+  const roomBytes = Math.floor(freeBytes(replicas) / 2);
+  const giveWay = takingTurns(replicas);
+  let heldBytes = 0;
+  if (roomBytes <= 0) return () => {};
+  memory.capturedBytes += roomBytes;
+  try {
+    for await (const bytes of machine.captureWithin?.(purpose, roomBytes) ?? []) {
+      heldBytes = bytes > 0 ? Math.min(Math.ceil(bytes), roomBytes) : 0;
+      if (isHostStopped(replicas)) break;
+      await giveWay();
+    }
+  } finally {
+    memory.capturedBytes -= roomBytes;
+  }
+  memory.capturedBytes += heldBytes;
+  return () => {
+    memory.capturedBytes -= heldBytes;
+  };
+}
+
+/** No caller waits for a node that is starting, and its states have yet to fit into memory. */
+function freeBytes({ memory, settings, node }: Replicas): number {
+  const { process, spareHeapBytes } = memory.status;
+  if (node.isReplaying) return 0;
+  if (settings.memoryGauge === undefined) return Number.MAX_SAFE_INTEGER - memory.capturedBytes;
+  if (process === undefined) return 0;
+  const { capturing } = memoryShares;
+  const leftBytes = Math.min(
+    capturing * process.heapLimitBytes - process.heapBytes,
+    capturing * process.residentLimitBytes - process.residentBytes,
+  );
+  return leftBytes - spareHeapBytes - memory.capturedBytes;
+}

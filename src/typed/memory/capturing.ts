@@ -1,0 +1,42 @@
+// Captures the sections of a state in memory within a bound of memory, so that commands go on while
+// its snapshot or digest is computed. If that is not possible, the state itself is read, and
+// commands wait.
+
+import type { CapturedState, StateStore } from '../state/state-store.ts';
+import { Capture } from '../table/capture.ts';
+
+/** A smaller state is written in a few milliseconds, so its capture is dropped. */
+export const capturedBytesMin = 1_048_576;
+
+export interface Section {
+  readonly store: StateStore<object>;
+  readonly value: object;
+}
+
+/** Yields the bytes held after each step. @returns undefined if the sections are not captured */
+export function* capturing(
+  sections: readonly Section[],
+  roomBytes: number,
+): Generator<number, CapturedState[] | undefined> {
+  if (sections.some(({ store }) => store.captured === undefined)) return undefined;
+  const captures: Capture[] = [];
+  const heldBytes = (): number => captures.reduce((sum, each) => sum + each.heldBytes, 0);
+  try {
+    for (const { value } of sections) {
+      const capture = new Capture();
+      captures.push(capture);
+      for (const _ of capture.taking(value)) {
+        if (heldBytes() > roomBytes) return undefined;
+        yield heldBytes();
+      }
+    }
+  } catch {
+    // The state is not data, or a getter in it has thrown. Reading the state itself tells where.
+    return undefined;
+  }
+  if (heldBytes() < capturedBytesMin || heldBytes() > roomBytes) return undefined;
+  yield heldBytes();
+  return sections.flatMap(
+    ({ store, value }, at) => store.captured?.(value, captures[at] as Capture) ?? [],
+  );
+}

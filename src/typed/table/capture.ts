@@ -1,0 +1,212 @@
+// Copies the cells of all rows of a value, many times faster than they are written. Strings are not
+// copied, and nothing is hashed or numbered: `captured-rows.ts` does that later, while the value
+// changes again.
+//
+// Every reference gets a row, breadth first, so the nth reference leads to row n + 1. Remembering
+// an object costs three times as much as copying it, so a small shared object may be copied for
+// several of its references.
+
+import { isObject } from '../../base/plain-object.ts';
+import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
+import {
+  batchLength,
+  checkPrimitive,
+  isBytes,
+  isShortAndDense,
+  type KeyLists,
+  type Kind,
+  keysOf,
+  nextBatch,
+  type Protection,
+  protectionOf,
+  type Row,
+  rowAtOnce,
+  rowInSteps,
+  wideKeyCounts,
+} from '../data/rows.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
+
+/** What a row is, apart from its cells. */
+export interface Head {
+  readonly kind: Kind;
+  readonly protection: Protection | undefined;
+  /**
+   * The keys of a record, which is a plain object with at most a batch of them. Its cells are only
+   * the values, and were read without asking whether the properties are data.
+   */
+  readonly keys: readonly string[] | undefined;
+}
+
+/**
+ * The memory that is counted for each part. It covers the copy, the writing of the table, and the
+ * part itself, which the capture keeps alive if a command replaces it. A character may take 2 bytes.
+ */
+const countedBytes = { cell: 32, character: 2, row: 112 } as const;
+/** The cells that one step copies, in about a millisecond. */
+const stepCells = 2 * stepWork;
+/** The bytes of a byte array that are copied in one step. */
+const stepBytes = 1_048_576;
+/** An object that counts for more bytes than this is never copied twice. */
+const repeatedBytesMax = 4_096;
+/** One in 2 to this power of the other objects is remembered, which reveals sharing and cycles. */
+const sampleBits = 5;
+/** Each time a cycle or a shared subtree is met, this many more inner objects are remembered. */
+const waryCount = 64;
+
+/** The records that a capture recognizes by their keys. The oldest gives way to a new one. */
+const recentHeadsMax = 8;
+const listHead: Head = { kind: 'Array', protection: undefined, keys: undefined };
+
+export class Capture {
+  /** An upper estimate of the memory that the capture needs until its table is written. */
+  heldBytes = 0;
+  /** By row: the object, which may have changed since. */
+  readonly objects: Items<object> = new Items();
+  /** By row: its head, or the number of an earlier row of the same object. */
+  readonly heads: Items<Head | number> = new Items();
+  /** The only cell of a byte array is a copy of it. */
+  readonly cells: Items<unknown> = new Items();
+  /** By row, and for one more: its first cell, and the row that its first reference leads to. */
+  readonly firstCells: Integers = new Integers();
+  readonly firstTargets: Integers = new Integers();
+  readonly #known = new ObjectTable<number>('inSteps');
+  readonly #keyLists: KeyLists = new Map();
+  readonly #recentHeads: (Head & { readonly keys: readonly string[] })[] = [];
+  #waryCount = 0;
+  #random = 1;
+
+  /**
+   * Yields after each bounded step, where the caller may give up. `root` must not change meanwhile.
+   *
+   * @throws NotDataError without a path, and what a getter throws
+   */
+  *taking(root: object): Steps {
+    const { objects, heads, cells } = this;
+    objects.push(root);
+    this.#endRow();
+    for (let stepEnd = stepCells; heads.length < objects.length; ) {
+      const object = objects.at(heads.length);
+      const startBytes = this.heldBytes;
+      if (!this.#tryRepeat(object)) {
+        const prototype = Object.getPrototypeOf(object) as unknown;
+        const isAdded =
+          prototype === Object.prototype
+            ? this.#tryAddRecord(object)
+            : prototype === Array.prototype && this.#tryAddList(object);
+        if (!isAdded) yield* this.#addOther(object);
+        this.#remember(object, this.heldBytes - startBytes);
+      }
+      this.#endRow();
+      const work = cells.length + 4 * heads.length + this.#known.work / 4;
+      if (work < stepEnd) continue;
+      stepEnd = work + stepCells;
+      yield pause;
+    }
+  }
+
+  #tryRepeat(object: object): boolean {
+    const row = this.#known.get(object);
+    if (row === undefined) return false;
+    this.heads.push(row);
+    if (this.firstTargets.at(row + 1) > this.firstTargets.at(row)) this.#waryCount += waryCount;
+    return true;
+  }
+
+  /** Checking the properties would take four times as long as copying them. */
+  #tryAddRecord(object: object): boolean {
+    if (wideKeyCounts.has(object)) return false;
+    const protection = protectionOf(object);
+    for (const head of this.#recentHeads) {
+      if (head.protection !== protection || !hasKeys(object, head.keys)) continue;
+      this.heads.push(head);
+      // V8 reads properties fastest in such a loop.
+      for (const key in object) this.#add(object[key as never]);
+      return true;
+    }
+    const keys = keysOf(object, this.#keyLists);
+    if (keys.length > batchLength) return false;
+    const head = { kind: 'Object', protection, keys } as const;
+    if (this.#recentHeads.unshift(head) > recentHeadsMax) this.#recentHeads.pop();
+    this.heads.push(head);
+    this.heldBytes += countedBytes.row;
+    for (const key of keys) {
+      this.heldBytes += countedBytes.cell + countedBytes.character * key.length;
+      this.#add(object[key as never]);
+    }
+    return true;
+  }
+
+  /** A generator for each short array would double the time. */
+  #tryAddList(object: object): boolean {
+    if (!Array.isArray(object) || !isShortAndDense(object) || !Object.isExtensible(object))
+      return false;
+    this.heads.push(listHead);
+    this.#addAll(object);
+    return true;
+  }
+
+  *#addOther(object: object): Steps {
+    const row = rowAtOnce(object, this.#keyLists) ?? (yield* rowInSteps(object, this.#keyLists));
+    this.heads.push({ kind: row.kind, protection: protectionOf(object), keys: undefined });
+    this.heldBytes += countedBytes.row;
+    if (isBytes(row.kind)) return yield* this.#addBytes(object as Uint8Array);
+    let stepEnd = this.cells.length + stepCells;
+    for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
+      this.#addAll(cells);
+      if (this.cells.length < stepEnd) continue;
+      stepEnd = this.cells.length + stepCells;
+      yield pause;
+    }
+  }
+
+  *#addBytes(bytes: Uint8Array): Steps {
+    const { length } = bytes;
+    this.heldBytes += 2 * (countedBytes.row + length);
+    // The caller must be able to give up before a large allocation.
+    if (length > repeatedBytesMax) yield pause;
+    const copy = Buffer.allocUnsafe(length);
+    this.cells.push(copy);
+    if (length <= stepBytes) return copy.set(bytes);
+    for (let at = 0; at < length; at += stepBytes) {
+      copy.set(bytes.subarray(at, at + stepBytes), at);
+      yield pause;
+    }
+  }
+
+  #addAll(cells: readonly unknown[]): void {
+    for (let at = 0; at < cells.length; at++) this.#add(cells[at]);
+  }
+
+  #add(cell: unknown): void {
+    this.cells.push(cell);
+    this.heldBytes += countedBytes.cell;
+    if (typeof cell === 'string') this.heldBytes += countedBytes.character * cell.length;
+    else if (isObject(cell)) this.objects.push(cell);
+    else checkPrimitive(cell);
+  }
+
+  #remember(object: object, rowBytes: number): void {
+    const row = this.heads.length - 1;
+    const isWary = this.#waryCount > 0 && this.objects.length > this.firstTargets.at(row);
+    if (isWary) this.#waryCount -= 1;
+    // A fixed stride could miss a cycle of the same length forever.
+    this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0;
+    if (isWary || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
+      this.#known.add(object, row);
+  }
+
+  #endRow(): void {
+    this.heldBytes += countedBytes.row;
+    this.firstCells.push(this.cells.length);
+    this.firstTargets.push(this.objects.length);
+  }
+}
+
+/** False also if `Object.prototype` was given enumerable properties. */
+function hasKeys(object: object, keys: readonly string[]): boolean {
+  let count = 0;
+  // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes only this form from the loop
+  for (const key in object)
+    if (key !== keys[count++] || !Object.prototype.hasOwnProperty.call(object, key)) return false;
+  return count === keys.length;
+}

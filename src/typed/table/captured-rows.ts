@@ -1,0 +1,153 @@
+// Gives the writer the rows of a capture, with the numbers that the value itself would have got. As
+// in `row-numbers.ts`, only objects whose fingerprint occurs more than once are remembered. The
+// fingerprints are those of the captured cells, because the objects change meanwhile.
+
+import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
+import {
+  batchLength,
+  isBytes,
+  NotDataError,
+  type Protection,
+  type Row,
+  rowAtOnce,
+} from '../data/rows.ts';
+import { pause, type Steps, silent, stepWork } from '../data/steps.ts';
+import type { Capture, Head } from './capture.ts';
+import { FingerprintCounts, Fingerprints, sampleLength } from './fingerprints.ts';
+import { firstCountMax, type Rows } from './row-numbers.ts';
+import { tableOf, type WrittenTable } from './writer.ts';
+
+/**
+ * The table that `tableOf` would have given at the time of the capture.
+ *
+ * @throws NotDataError with the path
+ */
+export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
+  const rows = new CapturedRows(capture);
+  const root = capture.objects.at(0);
+  // An object may have got its flaw after it left the value, so the value itself decides.
+  if (!(yield* rows.counting())) yield* silent(tableOf(root));
+  return yield* tableOf(root, rows);
+}
+
+class CapturedRows implements Rows {
+  readonly objects: Items<object> = new Items();
+  readonly #capture: Capture;
+  /** By row of the table: the row of the capture. */
+  readonly #places = new Integers();
+  /** By row of the capture. */
+  readonly #fingerprints = new Integers();
+  readonly #counts = new FingerprintCounts();
+  readonly #lookAlikes = new ObjectTable<number>('inSteps');
+  /** Rows of the capture: the one that is being written, and the target of its next reference. */
+  #place = 0;
+  #target = 0;
+
+  constructor(capture: Capture) {
+    this.#capture = capture;
+  }
+
+  /** What writing the value itself would have to remember, which its spare heap must cover. */
+  get rememberedCount(): number {
+    return firstCountMax + this.#lookAlikes.size;
+  }
+
+  get work(): number {
+    return this.#lookAlikes.work + 8 * this.objects.takenCount;
+  }
+
+  /** Counts all fingerprints. @returns whether the records are data at present */
+  *counting(): Steps<boolean> {
+    const { heads, objects } = this.#capture;
+    const fingerprints = new Fingerprints(new Map());
+    let areData = true;
+    for (let place = 0, work = 0; place < heads.length; place++) {
+      const head = heads.at(place);
+      const isRepeated = typeof head === 'number';
+      const fingerprint = isRepeated
+        ? this.#fingerprints.at(head)
+        : fingerprints.of(this.#sampleAt(place, head));
+      this.#fingerprints.push(fingerprint);
+      this.#counts.add(fingerprint);
+      const keys = isRepeated ? undefined : head.keys;
+      if (keys !== undefined) areData &&= isData(objects.at(place));
+      work += 4 + 2 * (keys?.length ?? sampleLength);
+      if (work < 2 * stepWork) continue;
+      work = 0;
+      yield pause;
+    }
+    return areData;
+  }
+
+  numberOf(object: object): number {
+    const place = this.#target++;
+    const fingerprint = this.#fingerprints.at(place);
+    const next = this.objects.length;
+    if (this.#counts.add(fingerprint) !== 1) {
+      const known = this.#lookAlikes.get(object, fingerprint);
+      if (known !== undefined) return known;
+      this.#lookAlikes.add(object, next, fingerprint);
+    }
+    this.objects.push(object);
+    const head = this.#capture.heads.at(place);
+    this.#places.push(typeof head === 'number' ? head : place);
+    return next;
+  }
+
+  rowOf(): Row {
+    const { firstCells, firstTargets, cells } = this.#capture;
+    const place = this.#places.at(this.objects.takenCount - 1);
+    this.#place = place;
+    this.#target = firstTargets.at(place);
+    const { kind, keys } = this.#head;
+    const from = firstCells.at(place);
+    if (keys !== undefined) {
+      const pairs: unknown[] = [];
+      for (let at = 0; at < keys.length; at++) pairs.push(keys[at], cells.at(from + at));
+      return { kind, cells: pairs, rest: undefined };
+    }
+    const end = isBytes(kind) ? from : firstCells.at(place + 1);
+    return end - from > batchLength
+      ? { kind, cells: [], rest: batchesOf(cells, from, end) }
+      : { kind, cells: cells.slice(from, end), rest: undefined };
+  }
+
+  protectionOf(): Protection | undefined {
+    return this.#head.protection;
+  }
+
+  bytesOf(): Uint8Array {
+    return this.#capture.cells.at(this.#capture.firstCells.at(this.#place)) as Uint8Array;
+  }
+
+  get #head(): Head {
+    return this.#capture.heads.at(this.#place) as Head;
+  }
+
+  /** What stands for an object in its fingerprint. */
+  #sampleAt(place: number, { kind }: Head): object {
+    const { cells, firstCells } = this.#capture;
+    const from = firstCells.at(place);
+    if (isBytes(kind)) return cells.at(from) as Uint8Array;
+    return cells.slice(from, Math.min(firstCells.at(place + 1), from + sampleLength));
+  }
+}
+
+function isData(object: object): boolean {
+  try {
+    rowAtOnce(object, new Map());
+    return true;
+  } catch (error) {
+    if (error instanceof NotDataError) return false;
+    throw error;
+  }
+}
+
+function* batchesOf(
+  cells: Items<unknown>,
+  from: number,
+  end: number,
+): Generator<unknown[], undefined> {
+  for (let at = from; at < end; at += batchLength)
+    yield cells.slice(at, Math.min(end, at + batchLength));
+}
