@@ -4,7 +4,8 @@
 // `apply`, which other programs on the machine do not lengthen. Expected: under 50 ms for 100,000
 // keys, and under 500 ms for a million.
 //
-//   npm run bench -- checkpoints [--keys 100000] [--values strings,records] [--nodes 1,3] [--rounds 5]
+//   npm run bench -- checkpoints [--keys 100000] [--values strings,records,nested] [--nodes 1,3]
+//                                [--rounds 5] [--no-capture]
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -41,6 +41,8 @@ async function measure(keyCount: number): Promise<Record<string, number>> {
     const machine = store();
     return {
       ...machine,
+      // The pieces are timed in one pass over the state itself.
+      captureWithin: () => [],
       stateDigest: async () => timed(await machine.stateDigest?.(), digests),
       snapshot: async () => timed(await machine.snapshot?.(), snapshots),
     };

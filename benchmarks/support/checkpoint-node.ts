@@ -75,6 +75,7 @@ const opening = openNode({
   discovery: staticDiscovery(members),
   data: path,
   stateMachine,
+  logger: () => {},
   checkpointEntries: 0,
   // The log is then compacted as soon as a snapshot is stored.
   trailingEntries: 0,
