@@ -168,3 +168,22 @@ test('a consumer waits for the version that has events, and its entries are no c
   const logged = [...cluster.seats.values()].flatMap(({ observed }) => observed);
   assert.ok(!logged.some(({ name }) => name === 'entry-skipped'));
 });
+
+test('a consumer that is aborted at any moment leaves no claim behind', async () => {
+  await using cluster = await opened(counters, { nodes: 1 });
+  const node = cluster.node('a');
+  const handled: Parameters<typeof tally>[0][number][] = [];
+  cluster.seat('a').disk.latencyMs = 2;
+  for (let afterMs = 1; afterMs <= 8; afterMs++) {
+    const ending = new AbortController();
+    const { items } = follow(node.subscribe(counters, { ...mails, signal: ending.signal }));
+    await cluster.run(afterMs === 1 ? 20 : afterMs - 1);
+    ending.abort();
+    await cluster.run(20);
+    handled.push(...items);
+    await cluster.addAll();
+  }
+  const { items } = follow(node.subscribe(counters, mails));
+  await cluster.run(50);
+  assert.deepEqual(tally([...handled, ...items]), counted(1, 8));
+});

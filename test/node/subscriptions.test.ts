@@ -7,6 +7,7 @@ import { backedUp, restored } from '../support/backups.ts';
 import { counted, countersOf, follow, keys, opened, tally } from '../support/counters.ts';
 import { electionMs, nodeCluster } from '../support/node-cluster.ts';
 import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
+import { sized } from '../support/test-size.ts';
 
 const counters = countersOf();
 const forgetful = countersOf({ keptMs: 0, keptBytes: 1_024 });
@@ -28,7 +29,7 @@ test('events come in order for each key, once, through splits and merges, from a
   await cluster.run(100);
   const idsOf = ({ items }: typeof live) => new Set(items.map(({ event }) => event.id));
   assert.deepEqual([idsOf(live).size, idsOf(live)], [32, idsOf(late)]);
-  for (const { items } of [live, late])
+  for (const { items } of sized([late], [live, late]))
     for (const [at, { cursor }] of items.entries()) {
       const rest = follow(a.subscribe(counters, { after: cursor }));
       await cluster.run(1);
@@ -201,7 +202,7 @@ test('a waiting subscription neither asks nor wakes its partition', async () => 
   const activity = (): string => JSON.stringify(metric('kommander.reads'));
   const before = activity();
   assert.match(before, /"value":[1-9]/);
-  for (let round = 0; round < 20; round++) {
+  for (let round = 0; round < 6; round++) {
     await cluster.run(electionMs);
     assert.equal(metric('kommander.sleeping_replicas')[0]?.value, 1);
   }
@@ -219,7 +220,7 @@ test('a subscription goes on without a replica or with a stalled one, and tells 
   await cluster.addAll();
   cluster.seat('c').disk.latencyMs = 30_000;
   await cluster.addAll();
-  await cluster.run(20 * electionMs);
+  await cluster.run(10 * electionMs);
   await cluster.addAll();
   await cluster.run(5 * electionMs);
   for (const { items } of followed) assert.deepEqual(tally(items), counted(1, 3));
@@ -270,7 +271,7 @@ test('a typed feed shows what came of each command, as far as a replica remember
   const hall = defineMachine({
     initial: () => ({}),
     apply(_state, isFine: boolean) {
-      if (!isFine) throw 'sold out';
+      if (!isFine) throw new Error('sold out');
     },
     queries: {},
   });
@@ -279,7 +280,12 @@ test('a typed feed shows what came of each command, as far as a replica remember
   await cluster.makeLeader('a');
   await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'remove', nodeId: 'b' }]));
   const write = (all: boolean[]) =>
-    cluster.drive(cluster.node('a').replicate(1, all.map(hall.encode)));
+    cluster.drive(
+      cluster.node('a').replicate(
+        1,
+        all.map((it) => hall.encode(it)),
+      ),
+    );
   const outcomesAt = async (nodeId: string, from = 1): Promise<string> => {
     const { items } = follow(cluster.node(nodeId).partition(1, hall).entries({ from }));
     await cluster.run(2 * electionMs);

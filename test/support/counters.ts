@@ -41,10 +41,17 @@ export function countersOf(journal: JournalBounds = {}) {
 
 export type Counters = ReturnType<typeof countersOf>;
 
+/** Its functions work when they are detached. */
+interface CountersCluster extends NodeCluster {
+  readonly drive: NodeCluster['drive'];
+  /** Adds to every key. */
+  readonly addAll: (times?: number) => Promise<void>;
+}
+
 export async function opened(
   machine: Counters,
   { settings, ...options }: NodeClusterOptions = {},
-): Promise<NodeCluster & { addAll(this: void, times?: number): Promise<void> }> {
+): Promise<CountersCluster> {
   const cluster = nodeCluster({ ...options, settings: { stateMachine: machine, ...settings } });
   await cluster.openAll();
   for (let id = 1; id <= (options.partitions ?? 1); id++) await cluster.leader(id);
@@ -73,8 +80,8 @@ export function follow<Item>(
       followed.items.push(item);
       await handle?.(item);
     }
-  })().catch((error: NonNullable<Followed<Item>['error']>) => {
-    followed.error = error;
+  })().catch((error: unknown) => {
+    followed.error = error as never;
   });
   return followed;
 }

@@ -9,7 +9,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type ConsumerStep, consumerCall } from '../../../typed/events/consumers.ts';
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
-import type { ReadOptions, WaitOptions } from '../../shared/index.ts';
+import type { WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { ask, type ServiceAccess, versionAt } from '../routing/service-handles.ts';
@@ -69,7 +69,7 @@ export class Journals {
     const route = access.keys.routeAt(range.fromHash);
     const call = this.#callOf(query.name, query.input);
     const { answer, index } = await this.#patiently((limits) =>
-      ask(access, route, call, { ...limits, consistency } as ReadOptions),
+      ask(access, route, call, { ...limits, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))

@@ -240,21 +240,25 @@ async function claimed(
   };
   let page: ReadPage | undefined = first;
   if (busyMs(first) <= 0) {
-    await journals.write(range, { kind: 'claim', name, runner, leaseMs });
-    page = await readPage(subscription, range, 'records');
-    const [claim, other] = page?.claims ?? [];
-    if (page && claim?.runner === runner && !other && claim.untilMs > page.timeMs) return page;
+    const nothing = { name, range, positions: evenSpans(0) };
+    try {
+      await journals.write(range, { kind: 'claim', name, runner, leaseMs });
+      page = await readPage(subscription, range, 'records');
+    } catch (error) {
+      await acknowledge(subscription, { ...nothing, isEnding: true });
+      throw error;
+    }
+    const claims = page?.claims ?? [];
+    const own = claims.find((claim) => claim.runner === runner);
+    if (page && own && claims.length === 1 && own.untilMs > page.timeMs) return page;
+    // The range has changed, or a merge has brought the claim of another runner.
+    if (page === undefined || own) await acknowledge(subscription, { ...nothing, isEnding: false });
   }
-  if (page === undefined) {
-    await acknowledge(subscription, { name, range, positions: evenSpans(0), isEnding: false });
-    alarms.ring(range);
-    return undefined;
+  if (page === undefined) alarms.ring(range);
+  else {
+    alarms.ringIn(range, Math.max(retryPauseMs, busyMs(page)));
+    alarms.ringAfter(range, page.index);
   }
-  // After a merge, two runners may each have a claim, and would wait for each other.
-  if (page.claims?.some((claim) => claim.runner === runner))
-    await acknowledge(subscription, { name, range, positions: evenSpans(0), isEnding: false });
-  alarms.ringIn(range, Math.max(retryPauseMs, busyMs(page)));
-  alarms.ringAfter(range, page.index);
   return undefined;
 }
 
