@@ -30,6 +30,7 @@ export const preparedCountMax = 256;
 /** The primary result codes that depend only on the statement and the data. */
 const sharedCodes: ReadonlyMap<number, string> = new Map([
   [1, 'SQLITE_ERROR'],
+  [6, 'SQLITE_LOCKED'],
   [18, 'SQLITE_TOOBIG'],
   [19, 'SQLITE_CONSTRAINT'],
   [20, 'SQLITE_MISMATCH'],

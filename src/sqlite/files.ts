@@ -32,9 +32,7 @@ const unsyncedBytesMax = 8_388_608;
 let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
 /** The machines of tests are often dropped without being closed. */
-const abandoned = new FinalizationRegistry<string>((path) => {
-  for (const each of withCompanions(path)) rmSync(each, { force: true });
-});
+const abandoned = new FinalizationRegistry(removeAtOnce);
 
 export function filesOf(instance: Instance<object>): Files {
   const { directory, isRealTime } = instance.home ?? {};
@@ -104,6 +102,11 @@ export async function install(files: Files, check: () => void): Promise<void> {
   await syncNames(files);
 }
 
+/** Removes a closed database whose loss needs no order. */
+export function removeAtOnce(path: string): void {
+  for (const each of withCompanions(path)) rmSync(each, { force: true });
+}
+
 export async function removeScratch({ scratchPath, disk }: Files): Promise<void> {
   for (const each of withCompanions(scratchPath)) await disk.remove(each);
 }
@@ -134,7 +137,7 @@ export async function* piecesOf(
 }
 
 function withCompanions(path: string): string[] {
-  return [path, `${path}-wal`, `${path}-shm`];
+  return [path, `${path}-wal`, `${path}-shm`, `${path}-journal`];
 }
 
 async function syncPath(disk: Disk, path: string, flags: string): Promise<void> {

@@ -39,6 +39,7 @@ async function piecesOf({ machine: own }: SqliteReplica): Promise<AsyncGenerator
 
 test('a replica has a file from its first entry until it is emptied', async () => {
   const directory = newDirectory();
+  writeFileSync(`${fileIn(directory)}.new`, 'left by a crash');
   await using replica = sqliteReplica(machine, directory);
   assert.deepEqual([await replica.read(count), await replica.machine.appliedIndex()], [0, 0]);
   assert.deepEqual(readdirSync(directory), []);

@@ -62,8 +62,6 @@ export class SqliteStore implements ServiceStore, OwnStore {
   /** No entry up to this index is given to `applying` again. */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
-  /** Whether the scratch file of an earlier run was removed. */
-  #isSwept = false;
 
   constructor(versions: Versions, instance: Instance<object>, canSplit: boolean) {
     this.#versions = versions;
@@ -183,7 +181,9 @@ export class SqliteStore implements ServiceStore, OwnStore {
     const { home } = this.#instance;
     if (home?.directory === undefined || home.logIds.length === 0) return undefined;
     try {
-      if (existsSync(this.#settled().files.path)) this.#open();
+      const { path, scratchPath } = this.#settled().files;
+      if (existsSync(path)) this.#open();
+      disk.removeAtOnce(scratchPath);
     } catch (error) {
       this.#failure = error;
     }
@@ -245,13 +245,10 @@ export class SqliteStore implements ServiceStore, OwnStore {
   }
 
   async #durableIndex(settledIndex: LogIndex = 0): Promise<LogIndex> {
-    const isFirst = !this.#isSwept;
-    this.#isSwept = true;
     const database = this.#found();
     this.#check();
     this.#settledIndex = settledIndex;
     const index = database?.own.summary.index ?? 0;
-    if (isFirst && this.#setting !== undefined) await disk.removeScratch(this.#setting.files);
     await database?.log.sync();
     return index;
   }
