@@ -6,7 +6,13 @@ import { test } from 'node:test';
 import { eq, sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/durable-sqlite';
 import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
-import { DummyDriver, Kysely, SqliteAdapter, SqliteIntrospector, SqliteQueryCompiler } from 'kysely';
+import {
+  DummyDriver,
+  Kysely,
+  SqliteAdapter,
+  SqliteIntrospector,
+  SqliteQueryCompiler,
+} from 'kysely';
 import { anything, type SqliteReplica, sqliteReplica } from '../../test/support/sqlite-replica.ts';
 import { defineMachine } from '../index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
@@ -71,12 +77,31 @@ test('what would break atomicity or let replicas differ is refused', async () =>
     'INSERT INTO notes (rowid) VALUES (9223372036854775807)': /must be below/,
   };
   for (const [statement, message] of Object.entries(refused))
-    await assert.rejects(replica.write((db) => db.exec(statement)), { message }, statement);
-  await assert.rejects(replica.write((db) => db.run('SELECT 1; SELECT 2')), /exactly one/);
-  await assert.rejects(replica.write((db) => db.get('SELECT ?', 'a\0b')), /NUL/);
-  await assert.rejects(replica.write((db) => db.get('SELECT ?', new Date() as never)), /store Date/);
-  for (const write of ['DELETE FROM shows', "WITH a AS (SELECT 1) REPLACE INTO shows SELECT 'a', 1"])
-    await assert.rejects(replica.read((db) => db.all(write)), /query cannot write/);
+    await assert.rejects(
+      replica.write((db) => db.exec(statement)),
+      { message },
+      statement,
+    );
+  await assert.rejects(
+    replica.write((db) => db.run('SELECT 1; SELECT 2')),
+    /exactly one/,
+  );
+  await assert.rejects(
+    replica.write((db) => db.get('SELECT ?', 'a\0b')),
+    /NUL/,
+  );
+  await assert.rejects(
+    replica.write((db) => db.get('SELECT ?', new Date() as never)),
+    /store Date/,
+  );
+  for (const write of [
+    'DELETE FROM shows',
+    "WITH a AS (SELECT 1) REPLACE INTO shows SELECT 'a', 1",
+  ])
+    await assert.rejects(
+      replica.read((db) => db.all(write)),
+      /query cannot write/,
+    );
   const harmless = "SELECT replace('commit; delete', 'rollback', '') AS \"update\"";
   assert.deepEqual(await replica.read((db) => db.get(harmless)), { update: 'commit; delete' });
 });
@@ -92,8 +117,14 @@ test('the database and its iterators end with their command', async () => {
     assert.deepEqual(rows.next().value, { id: 'a' });
   });
   assert.throws(() => kept?.run('DELETE FROM shows'), /only while its command/);
-  await assert.rejects(replica.write(() => rows?.next()), /has ended/);
-  assert.equal(await replica.read((db) => [...db.prepare('SELECT 1 FROM shows').iterate()].length), 2);
+  await assert.rejects(
+    replica.write(() => rows?.next()),
+    /has ended/,
+  );
+  assert.equal(
+    await replica.read((db) => [...db.prepare('SELECT 1 FROM shows').iterate()].length),
+    2,
+  );
 });
 
 test('values are bound and read in one way, however many statements there are', async () => {

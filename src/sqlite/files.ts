@@ -60,8 +60,8 @@ export function makeDirectory({ path }: Files): void {
 export async function syncNames({ path, disk }: Files): Promise<void> {
   if (process.platform === 'win32') return;
   await syncPath(disk, dirname(path), 'r');
-  await syncPath(disk, dirname(dirname(path)), 'r').catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'EACCES') throw error;
+  await syncPath(disk, dirname(dirname(path)), 'r').catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error;
   });
 }
 

@@ -118,7 +118,10 @@ export class OwnTables {
     // Dropping a few rows with each batch spares the batch after a checkpoint a long pause.
     for (let count = 0; count < 4 || summary.resultBytes > resultLimits.bytesMax; count++) {
       const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
-      if (row === undefined || (row.last > settledIndex && summary.resultBytes <= resultLimits.bytesMax))
+      if (
+        row === undefined ||
+        (row.last > settledIndex && summary.resultBytes <= resultLimits.bytesMax)
+      )
         return;
       connection.own('DELETE FROM _kommander_results WHERE last_index = ?').run(row.last);
       summary.resultBytes -= row.bytes;

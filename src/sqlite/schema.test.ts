@@ -24,12 +24,20 @@ test('a schema is refused if replicas could differ, or a split or merge could fa
     ['CREATE TABLE t (id INTEGER PRIMARY KEY, k)', { t: 'k' }, /could collide/],
     ['CREATE TABLE t (k PRIMARY KEY, mail UNIQUE)', { t: 'k' }, /could collide/],
     ['CREATE TABLE t (k PRIMARY KEY COLLATE NOCASE)', { t: 'k' }, /could collide/],
-    [`${parent} CREATE TABLE t (k, a, FOREIGN KEY (a, k) REFERENCES p)`, { p: 'k', t: 'k' }, /pair/],
+    [
+      `${parent} CREATE TABLE t (k, a, FOREIGN KEY (a, k) REFERENCES p)`,
+      { p: 'k', t: 'k' },
+      /pair/,
+    ],
     ['CREATE TABLE t (k); INSERT INTO t VALUES (1)', { t: 'k' }, /begin empty/],
     ['CREATE VIRTUAL TABLE t USING fts5 (k)', { t: 'k' }, /virtual table/],
   ];
   for (const [schema, keys, message] of cases)
-    assert.throws(() => sqlite({ schema, ...(keys && { keys }) }), { code: 'INVALID_OPTION', message }, schema);
+    assert.throws(
+      () => sqlite({ schema, ...(keys && { keys }) }),
+      { code: 'INVALID_OPTION', message },
+      schema,
+    );
   const schema = `${parent} CREATE TABLE t (k, a, FOREIGN KEY (a, k) REFERENCES P (id, k))`;
   sqlite({ schema, keys: { p: 'k', t: 'k' } });
 });
@@ -105,8 +113,14 @@ test('a migration that fails on the real rows fails on trial, which changes noth
 
 test('a command cannot move a row to another key, or leave it without one', async () => {
   await using replica = await filled(2, 'ab');
-  for (const sql of ["UPDATE shows SET id = 'c' WHERE id = 'a'", 'INSERT INTO shows (lines) VALUES (1)'])
-    await assert.rejects(replica.write((db) => db.run(sql), 'a'), /cannot give a row/);
+  for (const sql of [
+    "UPDATE shows SET id = 'c' WHERE id = 'a'",
+    'INSERT INTO shows (lines) VALUES (1)',
+  ])
+    await assert.rejects(
+      replica.write((db) => db.run(sql), 'a'),
+      /cannot give a row/,
+    );
 });
 
 test('a split moves rows in their order, and runs no triggers', async () => {
@@ -122,7 +136,12 @@ test('a split moves rows in their order, and runs no triggers', async () => {
 });
 
 test('a merge migrates the earlier side in the same way on all replicas', async () => {
-  for (const [own, other] of [[1, 2], [2, 1], [0, 1], [1, 0]] as const) {
+  for (const [own, other] of [
+    [1, 2],
+    [2, 1],
+    [0, 1],
+    [1, 0],
+  ] as const) {
     const digests = new Set<string>();
     for (const _ of [1, 2]) {
       await using target = own === 0 ? sqliteReplica(second) : await filled(own, 'ab');

@@ -142,7 +142,8 @@ test('a full disk stops the replica, even if the command catches the error', asy
   const replica = sqliteReplica(machine, directory);
   await replica.write(add(1));
   const connection = opening.mock.calls.findLast(({ arguments: [sql] }) => sql?.includes('= WAL'));
-  (connection?.this as typeof prototype).exec('PRAGMA max_page_count = 30');
+  assert.ok(connection);
+  (connection.this as typeof prototype).exec('PRAGMA max_page_count = 30');
   const careless = (db: Database): void => assert.throws(() => add(1_000_000)(db));
   const failure = { code: 'APPLY_FAILED', message: /disk is full/ };
   await assert.rejects(

@@ -356,7 +356,7 @@ export class SqliteStore implements ServiceStore, OwnStore {
     this.#check();
     connection.check();
     const hashes = yield* tableHashes(connection, open.tablesOf(this.#versions, own.summary));
-    const described = Object.fromEntries([...hashes, ['_kommander_summary', own.summary.header]]);
+    const described = { ...Object.fromEntries(hashes), _kommander_summary: own.summary.header };
     const states = tableStore<object>(true);
     yield* focus === undefined
       ? (states.digest(described) ?? [])

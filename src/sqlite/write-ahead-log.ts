@@ -94,7 +94,10 @@ export class WriteAheadLog {
       isWhole = await this.#finishCheckpoint();
       const reader = this.#pin();
       const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
-      if (isWhole) return yield* piecesOf({ read }, this.#file);
+      if (isWhole) {
+        yield* piecesOf({ read }, this.#file);
+        return;
+      }
       // Another program reads an older state, which the file must keep. The reader has ours.
       yield new Uint8Array();
       await this.#track(() => loadSqlite().backup(reader, scratchPath));

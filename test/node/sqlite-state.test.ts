@@ -26,7 +26,8 @@ after(() => rmSync(root, { recursive: true }));
 interface Fixture extends NodeCluster {
   directoryOf(nodeId: string): string;
   start(nodeId: string, settings?: Partial<NodeOptions>): Promise<unknown>;
-  at(nodeId: string): ServiceHandle<typeof shows>;
+  readonly at: (nodeId: string) => ServiceHandle<typeof shows>;
+  readonly drive: <Result>(promise: Promise<Result>) => Promise<Result>;
 }
 
 async function opened(nodes: number, settings: Partial<NodeOptions> = {}): Promise<Fixture> {
@@ -78,8 +79,8 @@ test('a restart applies nothing twice, and a retry gets its result or refusal', 
     { refusal: undefined, result: { free: 97 } },
     { refusal: 'UNLUCKY', details: { seats: 13 } },
   ]);
-  for (const stop of [cluster.crash, cluster.close]) {
-    await stop('a');
+  for (const stop of ['crash', 'close'] as const) {
+    await cluster[stop]('a');
     await cluster.start('a');
     assert.deepEqual([await book(1), await book(2), await book(13)], first);
     assert.deepEqual((await drive(at('a').show('hamlet'))).seats, [1, 2]);

@@ -53,7 +53,12 @@ export async function isStateProof(
   const directory = mkdtempSync(join(tmpdir(), 'kommander-power-state-'));
   const ports = await freePorts(3);
   const seats = ['a', 'b', 'c'].map(
-    (nodeId): Seat => ({ nodeId, volume: makeVolume(directory, nodeId), calls: new Map(), errorText: '' }),
+    (nodeId): Seat => ({
+      nodeId,
+      volume: makeVolume(directory, nodeId),
+      calls: new Map(),
+      errorText: '',
+    }),
   );
   const members = JSON.stringify(
     Object.fromEntries(seats.map(({ nodeId }, at) => [nodeId, `127.0.0.1:${ports[at]}`])),

@@ -1,7 +1,7 @@
 // One replica of a service with its state in SQLite, without a node.
 
-import { type CommittedEntry, command, query, type StateMachine } from '../../src/index.ts';
 import { encode } from '../../src/base/codec.ts';
+import { type CommittedEntry, command, query, type StateMachine } from '../../src/index.ts';
 import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
 import type { Database } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
@@ -46,7 +46,13 @@ export interface SqliteReplica extends AsyncDisposable {
 export function sqliteReplica(definition: Definition, directory?: string): SqliteReplica {
   const machine = definition() as Required<StateMachine>;
   const instance = instanceOf(machine) ?? {};
-  const home = { directory, clock: systemClock, isRealTime: true, logIds: ['log'], stores: new Set() };
+  const home = {
+    directory,
+    clock: systemClock,
+    isRealTime: true,
+    logIds: ['log'],
+    stores: new Set(),
+  };
   Object.assign(instance, { partitionId: 1, home });
   let index = 0;
   const next = (input: { readonly type: string; readonly data: Uint8Array }): CommittedEntry => ({
@@ -72,7 +78,12 @@ export function sqliteReplica(definition: Definition, directory?: string): Sqlit
       return (dataCodec.decode(answer) as unknown[])[1];
     },
     switchTo: (version) =>
-      apply(next({ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'switch', version }) })),
+      apply(
+        next({
+          type: serviceStepType,
+          data: encode(serviceStepCodec, { kind: 'switch', version }),
+        }),
+      ),
     digest: async () =>
       Buffer.from(await bytesOfSnapshot((await machine.stateDigest()) ?? [])).toString('hex'),
     [Symbol.asyncDispose]: async () => instanceOf(machine)?.store?.close(),
