@@ -9,6 +9,8 @@ export interface Agenda {
   readonly version: number;
   /** Whether the state is that of a first version with `apply`, which earlier releases know. */
   readonly isPlain: boolean;
+  /** Whether the state's version can be split and merged; in version 0, whether every one can. */
+  readonly canSplit: boolean;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;

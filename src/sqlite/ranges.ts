@@ -4,7 +4,7 @@
 import type { SQLInputValue } from 'node:sqlite';
 import type { KeyRange } from '../ports/state-machine.ts';
 import { type Connection, rowsOf } from './connection.ts';
-import type { Table } from './schema.ts';
+import { rowid, type Table } from './schema.ts';
 import { quoted } from './sql.ts';
 
 export interface Move {
@@ -54,19 +54,39 @@ async function forRows(
     if (key === undefined) throw new Error(`the table "${name}" has no key in this version`);
     // As JSON, a text keeps its NUL characters in every version of Node.js.
     const rows = connection.raw.prepare(
-      `SELECT json_quote(coalesce(CAST(${key} AS TEXT), '')), ${identity.join()}
+      `SELECT json_quote(coalesce(CAST(${key} AS TEXT), '')), ${identity.map(exactValue).join()}
         FROM ${database}.${quoted(name)} ORDER BY ${order}`,
     );
     rows.setReadBigInts(true);
     rows.setReturnArrays(true);
     const action = connection.raw.prepare(
-      `${actionOf(table)} WHERE ${identity.map((column) => `${column} = ?`).join(' AND ')}`,
+      `${actionOf(table)} WHERE ${identity.map(equalsExactValue).join(' AND ')}`,
     );
     for (const row of rowsOf(rows)) {
       const [text, ...values] = row as unknown as [string, ...SQLInputValue[]];
-      if (range.has(JSON.parse(text) as string) && action.run(...values).changes !== 1)
-        throw new Error(`a primary key of "${name}" has a text that is not valid`);
+      if (range.has(JSON.parse(text) as string)) {
+        const bound = Object.fromEntries(values.map((value, at) => [`:v${at}`, value]));
+        if (action.run(bound).changes !== 1)
+          throw new Error(`a row of "${name}" was not found by its primary key`);
+      }
       if (++count % rowsPerTurn === 0) await giveWay();
     }
   }
+}
+
+/**
+ * A text or a blob passes through JavaScript in hexadecimal, after the first letter of its type.
+ * Otherwise a text could lose what follows a NUL or is not UTF-8, and an empty blob become NULL.
+ */
+function exactValue(column: string): string {
+  if (column === rowid) return column;
+  const type = `typeof(${column})`;
+  return `iif(${type} IN ('text', 'blob'), substr(${type}, 1, 1) || hex(${column}), ${column})`;
+}
+
+function equalsExactValue(column: string, at: number): string {
+  const [value, bytes] = [`:v${at}`, `unhex(substr(:v${at}, 2))`];
+  if (column === rowid) return `${column} = ${value}`;
+  return `${column} = CASE substr(${value}, 1, 1)
+    WHEN 't' THEN CAST(${bytes} AS TEXT) WHEN 'b' THEN ${bytes} ELSE ${value} END`;
 }

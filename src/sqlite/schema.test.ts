@@ -155,3 +155,23 @@ test('a merge migrates the earlier side in the same way on all replicas', async 
     assert.equal(digests.size, 1);
   }
 });
+
+test('rows move whatever bytes their primary keys have', async () => {
+  const schema = 'CREATE TABLE t (k, id, PRIMARY KEY (k, id)) WITHOUT ROWID';
+  const machine = defineMachine({ initial: sqlite({ schema, keys: { t: 'k' } }), ...anything });
+  await using source = sqliteReplica(machine);
+  await using target = sqliteReplica(machine);
+  const ids =
+    "('a' || char(0) || 'b'), (CAST(x'ff' AS TEXT)), (''), (x''), ('t'), (x'74'), (7), (0.1)";
+  await source.write((db) => db.run(`INSERT INTO t SELECT 'x', * FROM (VALUES ${ids})`), 'x');
+  // The refusal leaves a record with this key in the journal.
+  await assert.rejects(
+    source.write((db) => db.run('SELECT ?', 'x\0y'), 'x\0y'),
+    /NUL/,
+  );
+  const rows = (db: Database): unknown => db.all('SELECT typeof(id), hex(id) FROM t');
+  const before = await source.read(rows);
+  await target.machine.restore(await dataOf(source.machine.snapshotRange(upper)));
+  await source.machine.restoreRange(upper, undefined);
+  assert.deepEqual([await source.read(rows), await target.read(rows)], [[], before]);
+});

@@ -25,7 +25,7 @@ import { stampMsFor } from './service/time.ts';
 import { checkTimers } from './service/timer-migration.ts';
 import { type Versions, versionsOf } from './service/versions.ts';
 import { dataCodec } from './table/data-codec.ts';
-import { checkDefinition } from './validation.ts';
+import { canSplit, checkDefinition } from './validation.ts';
 
 export type { TypedMachine };
 
@@ -160,9 +160,11 @@ function stateMachineOf(
 
 function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
   const dueMs = timers.first()?.dueMs;
+  const { definition } = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
+    canSplit: canSplit(definition),
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
     dueMs: dueMs && stampMsFor(header, dueMs),

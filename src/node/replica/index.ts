@@ -111,7 +111,7 @@ export {
 export { isAtVersion, routedVersion, securedVersion, stepIn } from './ranges/fence.ts';
 export { campaignEagerly, repeatCampaigns } from './ranges/first-leader.ts';
 export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
-export { missingMethods } from './ranges/range-machine.ts';
+export { missingForRanges, missingMethods } from './ranges/range-machine.ts';
 export { reviewSpaces, spaceHere } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';

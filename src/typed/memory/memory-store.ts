@@ -3,8 +3,6 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { nextTurn } from '../../base/sleep.ts';
-import { systemClock } from '../../time/system-clock.ts';
-import { copyOf } from '../data/copy.ts';
 import {
   asCaptured,
   type CapturePurpose,
@@ -12,6 +10,8 @@ import {
   type MemoryUse,
   type SnapshotData,
 } from '../../ports/state-machine.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { copyOf } from '../data/copy.ts';
 import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
 import type { Instance } from '../instance.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
@@ -107,6 +107,9 @@ export class MemoryStore implements ServiceStore {
         snapshotRange: (range) =>
           this.#bytes(partOf(versions, this.#contents, { range, isRest: false }), 'partBytes'),
         restoreRange: async (range, data, sourceIndex = 0) => {
+          // The node also calls this method to empty a replica, which a snapshot will fill again.
+          const isEmptying = data === undefined && range.endHash - range.fromHash >= 2 ** 32;
+          if (isEmptying && !rangesOf(versionOf(versions, this.header).definition)) return;
           const other = data && (await this.#read(data, 'partIn'));
           const rest = partOf(versions, this.#contents, { range, isRest: true });
           this.#replace(other ? merged(versions, [rest, other], { range, sourceIndex }) : rest);

@@ -4,7 +4,9 @@
 import { isDeepStrictEqual, types } from 'node:util';
 import { watch } from '../../base/thenables.ts';
 import { reasonOf } from '../commands/thrown.ts';
+import { keyOf } from './calls.ts';
 import { decodeValue, encodeValue } from './formats.ts';
+import type { Operation } from './operations.ts';
 import { parsed, type Schema } from './schema.ts';
 import type { Timer, TimerTable } from './store.ts';
 import { type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
@@ -14,15 +16,47 @@ interface Span {
   readonly to: number;
 }
 
-/** Throws what `migrateTimer` throws. Without that function, no timer is looked at. */
+/** Throws what `migrateTimer` throws. */
 export function migrateTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
   const steps = from === 0 ? [] : versionsBetween(versions, from, to);
-  if (steps.every(({ definition }) => definition.migrateTimer === undefined)) return;
+  for (const version of steps) {
+    if (version.definition.migrateTimer !== undefined)
+      for (const timer of timers.all()) {
+        const next = migrated(version, timer);
+        if (next === undefined) timers.delete(timer.key, timer.id);
+        else if (next !== timer) timers.set(next);
+      }
+    if (addsKeys(version, versionAt(versions, version.number - 1))) giveKeys(version, timers);
+  }
+}
+
+function addsKeys(version: Version, former: Version): boolean {
+  const keyless = ({ commands }: Version): string[] =>
+    [...commands].flatMap(([name, { options }]) => (options?.key === undefined ? name : []));
+  const left = new Set(keyless(version));
+  return keyless(former).some((name) => !left.has(name));
+}
+
+/**
+ * A timer that was set without a key gets that of the command which it fires. Otherwise no command
+ * could cancel it, and a split would part it from its data.
+ */
+function giveKeys({ commands }: Version, timers: TimerTable): void {
   for (const timer of timers.all()) {
-    let next: Timer | undefined = timer;
-    for (const version of steps) next &&= migrated(version, next);
-    if (next === undefined) timers.delete(timer.key, timer.id);
-    else if (next !== timer) timers.set(next);
+    const operation = timer.key === '' ? commands.get(timer.command) : undefined;
+    const key = operation === undefined ? '' : keyFor(operation, timer);
+    if (key === '') continue;
+    timers.delete(timer.key, timer.id);
+    timers.set({ ...timer, key });
+  }
+}
+
+/** A timer whose input has no valid key must not stop the switch. */
+function keyFor(operation: Operation, { input }: Timer): string {
+  try {
+    return keyOf(operation, decodeValue(input));
+  } catch {
+    return '';
   }
 }
 

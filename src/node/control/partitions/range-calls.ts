@@ -8,7 +8,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, poll } from '../../peers/index.ts';
-import { hasReplica, ledPartition, missingMethods, securedVersion } from '../../replica/index.ts';
+import { hasReplica, ledPartition, missingForRanges, securedVersion } from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { checkOpen, nowMs, systemTypes } from '../../shared/index.ts';
 import { commitAsLeader } from '../operation.ts';
@@ -30,7 +30,7 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
   async answer(control, step) {
     const partition = ledPartition(control.replicas, stepPartitionId(step));
     if (partition.ranging.applied.version >= step.version) return;
-    const missing = missingMethods(partition.machine);
+    const missing = missingForRanges(partition);
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
     if (step.kind === 'merge') await awaitSource(control, step);
@@ -71,7 +71,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
     if (partition === undefined) return undefined;
     return {
       storedVersion: securedVersion(control.replicas, partition),
-      missingMethods: missingMethods(partition.machine),
+      missingMethods: missingForRanges(partition),
     };
   },
 };

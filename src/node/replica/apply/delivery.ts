@@ -54,7 +54,9 @@ export function deliverWithLedger(
   done: Done,
 ): Promise<void> | undefined {
   const { machineIndex, restoreThroughIndex } = partition.applying;
-  const isRecalling = partition.machine?.recallsResults === true;
+  const { machine } = partition;
+  // A temporary store has no `appliedIndex`, and would apply the commands a second time.
+  const isRecalling = machine?.recallsResults === true && machine.appliedIndex !== undefined;
   const committed: CommittedEntry[] = [];
   const opened = entries.map((entry) => {
     const content = ledgerEntryIn(entry);

@@ -32,6 +32,17 @@ export function missingMethods(machine: StateMachine | undefined): string {
   return missing.map((name) => `${name}()`).join(' and ');
 }
 
+/**
+ * As `missingMethods`, before a split or merge begins. A typed machine has the methods of its
+ * newest version, but they fail while the state is in one that cannot be split. No partition goes
+ * back to such a version.
+ */
+export function missingForRanges({ machine, versioning }: Partition): string {
+  const missing = missingMethods(machine);
+  if (missing !== '' || versioning?.agenda.canSplit !== false) return missing;
+  return 'keyed, keys or split in the version that the partition runs';
+}
+
 /** Replaces the machine's state within `range`. @throws APPLY_FAILED */
 export async function replaceRange(
   replicas: Replicas,
