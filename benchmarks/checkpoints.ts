@@ -1,5 +1,5 @@
-// How long does a write wait for a checkpoint, or for a comparison of replicas? Durable nodes hold a
-// typed Map with values of about 100 bytes, and callers overwrite its keys meanwhile. It prints
+// How long does a write wait for a checkpoint, or for a comparison of replicas? Durable nodes hold
+// a typed Map with values of about 100 bytes, and callers overwrite its keys meanwhile. It prints
 // medians: the longest wait of a write, and the CPU time of the longest gap between two calls of
 // `apply`, which other programs on the machine do not lengthen. Expected: under 50 ms for 100,000
 // keys, and under 500 ms for a million.

@@ -38,8 +38,10 @@ function gate() {
     isCaptured(pieces) ? asCaptured(held(pieces)) : held(pieces);
   return {
     open: () => opening.resolve(),
-    close: () => void (opening = Promise.withResolvers()),
-    machine(): StateMachine {
+    close: () => {
+      opening = Promise.withResolvers();
+    },
+    machine: (): StateMachine => {
       const inner = counter();
       return {
         ...inner,
@@ -131,11 +133,11 @@ const service = defineMachine({
   },
 });
 
-function served(): { machine: Required<StateMachine>; add(): unknown } {
+function served(): { machine: Required<StateMachine>; add: () => void } {
   const machine = service() as unknown as Required<StateMachine>;
   const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
   const add = () =>
-    machine.apply([{ ...place, ...service.encode({ name: 'add', input: undefined }) }]);
+    void machine.apply([{ ...place, ...service.encode({ name: 'add', input: undefined }) }]);
   add();
   return { machine, add };
 }

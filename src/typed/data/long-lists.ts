@@ -39,12 +39,16 @@ export class Items<Item> {
   length = 0;
   /** Invariant: takenCount <= length. */
   takenCount = 0;
-  readonly #parts: Item[][] = [[]];
+  #lastPart: Item[] = [];
+  readonly #parts: Item[][] = [this.#lastPart];
 
   push(item: Item): void {
     const at = this.length++;
-    if (at > 0 && (at & partMask) === 0) this.#parts.push(new Array<Item>(partLength));
-    (this.#parts[at >>> partBits] as Item[])[at & partMask] = item;
+    if ((at & partMask) === 0 && at > 0) {
+      this.#lastPart = new Array<Item>(partLength);
+      this.#parts.push(this.#lastPart);
+    }
+    this.#lastPart[at & partMask] = item;
   }
 
   /** @param at takenCount … length - 1 */

@@ -39,7 +39,7 @@ export interface Head {
 
 /**
  * The memory that is counted for each part. It covers the copy, the writing of the table, and the
- * part itself, which the capture keeps alive if a command replaces it. A character may take 2 bytes.
+ * part itself, which the capture keeps alive if a command replaces it.
  */
 const countedBytes = { cell: 32, character: 2, row: 112 } as const;
 /** The cells that one step copies, in about a millisecond. */
@@ -72,6 +72,8 @@ export class Capture {
   readonly #known = new ObjectTable<number>('inSteps');
   readonly #keyLists: KeyLists = new Map();
   readonly #recentHeads: (Head & { readonly keys: readonly string[] })[] = [];
+  /** `for … in` would also list the properties that somebody has added to `Object.prototype`. */
+  readonly #recentHeadsMax = Object.keys(Object.prototype).length > 0 ? 0 : recentHeadsMax;
   #waryCount = 0;
   #random = 1;
 
@@ -114,6 +116,7 @@ export class Capture {
 
   /** Checking the properties would take four times as long as copying them. */
   #tryAddRecord(object: object): boolean {
+    // A loop over the keys of a wide object would list them all first.
     if (wideKeyCounts.has(object)) return false;
     const protection = protectionOf(object);
     for (const head of this.#recentHeads) {
@@ -126,7 +129,7 @@ export class Capture {
     const keys = keysOf(object, this.#keyLists);
     if (keys.length > batchLength) return false;
     const head = { kind: 'Object', protection, keys } as const;
-    if (this.#recentHeads.unshift(head) > recentHeadsMax) this.#recentHeads.pop();
+    if (this.#recentHeads.unshift(head) > this.#recentHeadsMax) this.#recentHeads.pop();
     this.heads.push(head);
     this.heldBytes += countedBytes.row;
     for (const key of keys) {
@@ -202,11 +205,8 @@ export class Capture {
   }
 }
 
-/** False also if `Object.prototype` was given enumerable properties. */
 function hasKeys(object: object, keys: readonly string[]): boolean {
   let count = 0;
-  // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes only this form from the loop
-  for (const key in object)
-    if (key !== keys[count++] || !Object.prototype.hasOwnProperty.call(object, key)) return false;
+  for (const key in object) if (key !== keys[count++]) return false;
   return count === keys.length;
 }

@@ -9,8 +9,8 @@ import { pathAlong } from '../data/paths.ts';
 import {
   checkPrimitive,
   flatRowOf,
-  isPrimitive,
   isBytes,
+  isPrimitive,
   type KeyLists,
   kinds,
   NotDataError,
