@@ -23,7 +23,7 @@ const limitBytes = 100 * mib;
 
 /** A capture of it counts for about 2 MiB. */
 const initial = () => ({ ballast: 'x'.repeat(mib), counter: { count: 0 } });
-const counter = defineMachine({ initial, apply: (state, _: null) => ++state.counter.count });
+const counter = defineMachine({ initial, apply: (state, _command: null) => ++state.counter.count });
 
 /** Makes machines whose pieces wait until `open` is called, once `close` was. */
 function gate() {
@@ -127,7 +127,7 @@ test('writes go on during a checkpoint of a node in a worker thread', async (t) 
 const service = defineMachine({
   initial,
   commands: {
-    add(state, _: undefined, { setTimer }) {
+    add(state, _input: undefined, { setTimer }) {
       setTimer(`timer ${++state.counter.count}`, { afterMs: 1_000 - state.counter.count }, 'add');
     },
   },
