@@ -18,6 +18,11 @@ export interface Agenda {
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */
   readonly dueMs: number | undefined;
+  /**
+   * If the leader's time is before this, it has been set back, and `dueMs` is too late. The state
+   * learns of that only from an entry.
+   */
+  readonly correctedBeforeMs: number;
 }
 
 export type ServiceStep =

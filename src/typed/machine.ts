@@ -21,7 +21,7 @@ import type {
   TypedMachine,
 } from './service/service.ts';
 import { type ServiceStore, storageOf } from './service/store.ts';
-import { stampMsFor } from './service/time.ts';
+import { correctedBeforeMs, stampMsFor } from './service/time.ts';
 import { checkTimers } from './service/timer-migration.ts';
 import { type Versions, versionsOf } from './service/versions.ts';
 import { dataCodec } from './table/data-codec.ts';
@@ -168,6 +168,7 @@ function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
     dueMs: dueMs && stampMsFor(header, dueMs),
+    correctedBeforeMs: correctedBeforeMs(header),
   };
 }
 

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { type CommandContext, defineMachine } from '../../src/index.ts';
 import { processClock } from '../../src/testing/simulation/platform/process-clock.ts';
 import { timestampWallMs } from '../../src/time/timestamp.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
@@ -181,4 +182,21 @@ test('a node that joins with a clock that is behind does not take a lone node ba
   assert.equal(await leadOfLog(cluster), 0);
   await cluster.makeLeader('b');
   assert.equal(await leadOfLog(cluster), 0);
+});
+
+test('timers go on in a partition without writes when the clock has been set back', async () => {
+  let ringCount = 0;
+  const ring = (_state: object, _input: void, { setTimer }: CommandContext): void => {
+    ringCount += 1;
+    setTimer('again', { afterMs: 10_000 }, 'ring');
+  };
+  const stateMachine = defineMachine({ initial: () => ({}), commands: { ring } });
+  await using cluster = nodeCluster({ nodes: 1, settings: { ...slowTicks, stateMachine } });
+  await cluster.openAll();
+  await cluster.drive(cluster.node('a').service(stateMachine).ring());
+  jump(cluster, 'a', -hourMs);
+  await cluster.run(90_000);
+  const before = ringCount;
+  await cluster.run(33_000);
+  assert.ok(ringCount - before >= 3);
 });

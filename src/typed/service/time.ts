@@ -23,3 +23,9 @@ export function stampMsFor(header: Header, timeMs: number): number {
   if (timeMs <= header.timeMs) return 0;
   return Math.min(timeMs, Math.ceil((timeMs - header.leadMs) / slowRate));
 }
+
+/** An entry before this millisecond shows that the timestamps have been corrected. */
+export function correctedBeforeMs({ timeMs, leadMs }: Header): number {
+  const lowestMs = timeMs - standstillMsMax;
+  return Math.min(lowestMs, Math.ceil((lowestMs - leadMs) / slowRate));
+}

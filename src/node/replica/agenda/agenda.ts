@@ -61,8 +61,8 @@ async function attend(replicas: Replicas, partition: Partition): Promise<void> {
   }
 }
 
-function isDue({ dueMs }: Agenda, timeMs: number): boolean {
-  return dueMs !== undefined && dueMs <= timeMs;
+function isDue({ dueMs, correctedBeforeMs }: Agenda, timeMs: number): boolean {
+  return dueMs !== undefined && (dueMs <= timeMs || timeMs < correctedBeforeMs);
 }
 
 /** No later entry of this leader has an earlier time. */
