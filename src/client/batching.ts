@@ -105,8 +105,8 @@ function joinAll({ joining }: Server): void {
   for (const join of joins) join();
 }
 
-function whenGateOpens(server: Server, callback: () => void): void {
-  void Promise.resolve(server.batchGate).then(() => afterTurn(callback));
+function whenGateOpens(server: Server, step: () => void): void {
+  void Promise.resolve(server.batchGate).then(() => afterTurn(step));
 }
 
 function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {

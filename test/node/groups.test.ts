@@ -189,5 +189,5 @@ test('each write of a group counts against the queue, and a closing node finishe
   await using cluster = await ledCluster({ queuedEntriesMax: 12 }, { nodes: 1 });
   const writes = Array.from({ length: 14 }, (_, at) => put(cluster, 'a', `${at}`));
   const ends = endsOf(cluster, [...writes, cluster.node('a').close()]);
-  assert.deepEqual(await ends, [...Array(12).fill('ok'), 'QUEUE_FULL', 'QUEUE_FULL', 'ok']);
+  assert.deepEqual(await ends, [...Array<string>(12).fill('ok'), 'QUEUE_FULL', 'QUEUE_FULL', 'ok']);
 });

@@ -2,8 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { defineMachine } from '../../src/index.ts';
+import { backedUp, restored, restoreInto } from '../support/backups.ts';
 import { ones as other } from '../support/named-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
 import {
   countedCluster,
   countsAt,
@@ -260,4 +263,54 @@ test('a node whose code lacks the version of a split that it has not stored star
   await deploy(cluster, v2, { nodeIds: ['c'] });
   assert.deepEqual(await countsAt(cluster, 'c'), [100]);
   assert.equal((await cluster.drive(cluster.node('a').verify(2))).outcome, 'equal');
+});
+
+test('a backup from before the switch needs the old code, and a later one does not', async (t) => {
+  await using cluster = await countedCluster({ nodes: 1 });
+  const early = await backedUp(t, cluster, 'a');
+  await deploy(cluster, v2);
+  const late = await backedUp(t, cluster, 'a');
+  const options = { nodes: 1, settings: { stateMachine: v2Alone } };
+  await using fromLate = await restored(late.directory, options);
+  assert.deepEqual(await countsAt(fromLate, 'a', v2Alone), [100]);
+  await using fromEarly = nodeCluster(options);
+  await restoreInto(fromEarly, 'a', early.directory);
+  await fromEarly.openAll();
+  assert.match(stoppedIn(fromEarly, 'a')[0] ?? '', /back as `previous`/);
+  await deploy(fromEarly, v2);
+  assert.deepEqual(await countsAt(fromEarly, 'a'), [100]);
+});
+
+test('a cluster is recovered from a node that has not stored its switch', async () => {
+  await using cluster = await countedCluster({ nodes: 1 });
+  await cluster.restart('a', { stateMachine: v2 });
+  await reset(cluster, 'a');
+  await using fresh = nodeCluster({ nodes: 2, seed: 2, settings: { stateMachine: v2 } });
+  await recoverInto(fresh, await storesOf(cluster, 'a'));
+  assert.deepEqual(await countsAt(fresh, 'b'), [100]);
+});
+
+test('holdGeneration holds a switch and a first version, and their use ends the way back', async () => {
+  const next = defineMachine({
+    version: 2,
+    previous: other,
+    initial: () => new Map<string, number>(),
+    keyed: true,
+    commands: { reset: v2.commands.reset as never },
+  }) as never as typeof v2;
+  const settings = { stateMachine: next, holdGeneration: 5 };
+  await using cluster = nodeCluster({ nodes: 1, settings });
+  await cluster.openAll();
+  const wayBack = async () => (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack;
+  await assertRefused(cluster, 'a', /"a" has the option holdGeneration/, next);
+  assert.deepEqual((await wayBack()).endedBy, []);
+  await cluster.restart('a', { holdGeneration: 6 });
+  assert.equal(await reset(cluster, 'a', next), false);
+  await cluster.restart('a', { holdGeneration: 6 });
+  assert.ok((await wayBack()).endedBy.includes('services'));
+
+  await using held = nodeCluster({ nodes: 1, settings: { ...settings, stateMachine: v1 } });
+  await held.openAll();
+  const adding = held.node('a').service(v1).add({ key }, { retry: false });
+  await assert.rejects(held.drive(adding), { code: 'UPGRADE_NEEDED', message: /holdGeneration/ });
 });

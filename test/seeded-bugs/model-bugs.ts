@@ -123,19 +123,19 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
-    id: 'uncertain-group-dissolved',
-    says: 'After a split, the writes of a group go on alone although it may have taken effect.',
+    id: 'moved-group-not-recalled',
+    says: 'After a split, nobody asks for the receipt of a group that may have taken effect.',
     profile: 'ranges',
     model: 'sessions',
     seed: 1,
-    places: [{ function: 'mayHaveReceipt', change: { returns: 'false' } }],
+    places: [{ function: 'mayHaveReceipt', change: { replace: '||', by: '&& false ||' } }],
   },
   {
     id: 'leaver-stays-in-group',
     says: 'A write stays in its queued group although its caller was told that it has no effect.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'amendQueued', change: { returns: 'undefined' } }],
   },
   // Tickets
@@ -510,6 +510,14 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'subscriptions',
     seed: 1,
     places: [{ function: 'heldPosition', change: { returns: 'Infinity' } }],
+  },
+  {
+    id: 'switch-ignores-members',
+    says: 'The leader switches to the newest version, whatever code the other members have.',
+    profile: 'quick',
+    model: 'versions',
+    seed: 1,
+    places: [{ function: 'limitOf', beside: 'planSwitch', change: { returns: 'undefined' } }],
   },
   {
     id: 'timer-fires-early',

@@ -100,7 +100,7 @@ function replicate(services: Services, hash: number, given: WriteArguments): Pro
     return writePlain(services, write, hash, probe);
   } catch (error) {
     probe.fail(error);
-    return Promise.reject(error as Error);
+    return Promise.reject(error);
   }
 }
 

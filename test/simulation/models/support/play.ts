@@ -9,6 +9,7 @@ import type { NodeId } from '../../../../src/ports/transport.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
 import { oneOf, streamOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
+import { restartLife } from '../../../../src/testing/simulation/processes/lives.ts';
 import {
   asViolation,
   ViolationError,
@@ -171,6 +172,11 @@ function processOf(world: World, life: Life): ModelProcess {
     end,
     over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
     sleep: (ms) => sleep(clock, ms),
+    restart(delayMs) {
+      world.time.setTimer(0, () => {
+        if (seat.life === life && !world.isOver) restartLife(world, life, 'kill', delayMs);
+      });
+    },
     machine: (partitionId) => life.machines.get(partitionId)?.inner,
   };
 }

@@ -1,0 +1,210 @@
+// Rolling deployments of a service under faults: version 2 with a hold, the way back, versions 2
+// and 3 for good, and at last the deletion of the old code as soon as `upgradeStatus` allows it.
+// Each version counts in a unit a tenth as large as the one before, so a migration that is missed
+// or repeated shows in the counts. The simulator's own rules compare the replicas.
+
+import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { type Database, sqlite } from '../../../src/sqlite/index.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { standstillMsMax } from '../../../src/typed/service/time.ts';
+import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
+import { serviceParts } from './support/service-model.ts';
+
+const counters = {
+  deployed: 'a node was restarted with another build',
+  switched: 'a command ran in a later version than the first',
+  early: 'a new command was refused before the switch',
+  deleted: 'a node ran without the code of earlier versions',
+  sqlite: 'runs with the state in SQLite',
+} as const;
+type Run = ModelRun<keyof typeof counters>;
+
+/** What one key holds: its count, and how much of that its timers have yet to take back. */
+interface Counts {
+  units: number;
+  held: number;
+}
+
+interface Keeping<State extends object> {
+  readonly definition: { readonly initial: () => State; readonly keyed?: true };
+  readonly migrate: string | ((state: State) => void);
+  get(state: State, key: string): Counts | undefined;
+  set(state: State, key: string, counts: Counts): void;
+}
+
+const inMemory: Keeping<Map<string, Counts>> = {
+  definition: { initial: () => new Map(), keyed: true },
+  migrate(state) {
+    for (const [key, { units, held }] of state)
+      state.set(key, { units: 10 * units, held: 10 * held });
+  },
+  get: (state, key) => state.get(key),
+  set: (state, key, counts) => state.set(key, counts),
+};
+
+const inSqlite: Keeping<Database> = {
+  definition: {
+    initial: sqlite({
+      schema: 'CREATE TABLE counts (key TEXT PRIMARY KEY, units INT, held INT) WITHOUT ROWID',
+      keys: { counts: 'key' },
+    }),
+  },
+  migrate: 'UPDATE counts SET units = 10 * units, held = 10 * held',
+  get: (db, key) => db.get<Counts>('SELECT units, held FROM counts WHERE key = ?', key),
+  set: (db, key, { units, held }) =>
+    db.run('REPLACE INTO counts VALUES (?, ?, ?)', key, units, held),
+};
+
+const byKey = { key: (key: string) => key };
+
+/** Each version has a command for its timers under another name, whose input is in its unit. */
+function versionOf(keeping: Keeping<object>, version: number, previous?: object) {
+  const unit = 10 ** (version - 1);
+  const change = (state: object, key: string, added: Counts): number => {
+    const { units, held } = keeping.get(state, key) ?? { units: 0, held: 0 };
+    keeping.set(state, key, { units: units + added.units, held: held + added.held });
+    return version;
+  };
+  const release = `release${version}`;
+  const add = command(byKey, (state: object, key, context: CommandContext) => {
+    context.setTimer(context.newId(), { afterMs: 2_000 * context.random() }, release, unit);
+    return change(state, key, { units: unit, held: unit });
+  });
+  return defineMachine({
+    ...keeping.definition,
+    version,
+    ...(previous && {
+      previous: previous as never,
+      migrate: keeping.migrate,
+      migrateTimer: ({ input }) => ({ command: release, input: 10 * Number(input) }),
+    }),
+    commands: {
+      add,
+      ...((version > 1 ? { addAnew: add } : {}) as { addAnew: typeof add }),
+      ...({
+        [release]: command({ key: () => '' }, (state: object, held: number, { key }) =>
+          change(state, key, { units: 0, held: -held }),
+        ),
+      } as object),
+    },
+    queries: {
+      counts: query(byKey, (state: object, key) => {
+        const { units = 0, held = 0 } = keeping.get(state, key) ?? {};
+        return { count: units / unit, held, version };
+      }),
+    },
+  });
+}
+
+interface Build {
+  readonly service: ReturnType<typeof versionOf>;
+  readonly version: number;
+  readonly heldVersion?: number;
+  /** When its deployment begins, as a share of the run. */
+  readonly from: number;
+}
+
+/** The builds in the order of their deployment, and the one without `previous`. */
+function buildsOf(keeping: Keeping<object>, { random }: Run): [readonly Build[], Build] {
+  const v1 = versionOf(keeping, 1);
+  const v2 = versionOf(keeping, 2, v1);
+  const v3 = versionOf(keeping, 3, v2);
+  const builds = [
+    { service: v1, version: 1, from: 0 },
+    { service: v2, version: 2, heldVersion: 1, from: 0.1 },
+    { service: v1, version: 1, from: 0.2 },
+    { service: v2, version: 2, from: 0.3 },
+    { service: v3, version: 3, from: oneOf(random, [0.3, 0.35, 0.5]) },
+  ];
+  return [builds, { service: versionOf(keeping, 3), version: 3, from: 1 }];
+}
+
+const keyCount = 12;
+
+export const model: Model<StateMachine, keyof typeof counters> = {
+  profiles: ['ranges', 'quick', 'snapshots', 'disk', 'pauses', 'idle', 'elastic', 'everything'],
+  counters,
+  begin(run) {
+    const isInSqlite = run.settings.seed % 2 === 0;
+    if (isInSqlite) run.count('sqlite');
+    const [builds, alone] = buildsOf((isInSqlite ? inSqlite : inMemory) as Keeping<object>, run);
+    let isDeletable = false;
+    const share = (): number => run.nowMs() / run.settings.durationMs;
+    const wanted = (): Build =>
+      isDeletable ? alone : (builds.findLast(({ from }) => from <= share()) as Build);
+    const running = new Map<string, Build>();
+    const buildOf = (nodeId: string): Build => running.get(nodeId) ?? wanted();
+    const calls = Array.from({ length: keyCount }, () => ({ begun: 0, done: 0 }));
+    return {
+      ...serviceParts((nodeId) => buildOf(nodeId).service),
+      nodeOptions(nodeId) {
+        const { heldVersion } = running.set(nodeId, wanted()).get(nodeId) as Build;
+        if (isDeletable) run.count('deleted');
+        return heldVersion ? { holdVersions: { stateMachine: heldVersion } } : {};
+      },
+      async actor({ node, random, sleep, restart }) {
+        for (await sleep(random.below(500)); !run.isOver; await sleep(200 + random.below(800))) {
+          if (buildOf(node.nodeId) !== wanted()) {
+            run.count('deployed');
+            return restart(random.below(200));
+          }
+          if (isDeletable || wanted().version < 3) continue;
+          const status = await node.upgradeStatus().catch(() => undefined);
+          isDeletable ||= status?.machines?.[0]?.neededVersion === 3;
+        }
+      },
+      async client(client) {
+        const number = client.random.below(keyCount);
+        const counted = calls[number] as (typeof calls)[number];
+        const isAnew = client.random.below(4) === 0;
+        counted.begun += 1;
+        const answer = await client.call(({ node }) => {
+          const { add, addAnew = add } = node.service(buildOf(node.nodeId).service);
+          return (isAnew ? addAnew : add)(run.key(number));
+        });
+        if (answer.kind === 'failed' && answer.error.code === 'MACHINE_VERSION') {
+          run.count('early');
+          if (!answer.error.mayHaveCommitted) counted.begun -= 1;
+        }
+        if (answer.kind !== 'done') return;
+        counted.done += 1;
+        if (answer.value > 1) run.count('switched');
+        const what = (): string => `a command ran in version ${answer.value}`;
+        run.check(answer.value === 1 || share() >= 0.3, 'A hold keeps the version', what);
+      },
+      async finish(processes) {
+        const latest = Math.min(...processes.map(({ node }) => buildOf(node.nodeId).version));
+        const process = oneOf(run.random, processes);
+        const { counts } = process.node.service(buildOf(process.node.nodeId).service);
+        const endMs = run.nowMs() + patienceMs;
+        for (const [number, { begun, done }] of calls.entries()) {
+          const key = run.key(number);
+          const found = await settled(run, { process, endMs, latest }, () => counts(key));
+          const what = (): string => `${key} has ${JSON.stringify(found)}, of ${done} to ${begun}`;
+          const { count = done, held = 0, version = latest } = found ?? {};
+          const isRight = Number.isInteger(count) && done <= count && count <= begun;
+          run.check(isRight, 'Every state is migrated once', what);
+          run.check(held === 0, 'Every timer is migrated once, and fires', what);
+          run.check(version >= latest, 'A partition reaches the version that all nodes have', what);
+        }
+      },
+    };
+  },
+};
+
+/** The time may stand still for a minute after a clock was corrected. */
+const patienceMs = standstillMsMax + 30_000;
+
+/** Reads a key until its timers have fired and it has the latest version, or the time is over. */
+async function settled<Found extends { readonly held: number; readonly version: number }>(
+  run: Run,
+  goal: { readonly process: ModelProcess; readonly endMs: number; readonly latest: number },
+  read: () => Promise<Found>,
+): Promise<Found | undefined> {
+  for (; ; await run.sleep(250)) {
+    const found = await within(goal.process, read);
+    const isSettled = found === undefined || (found.held === 0 && found.version >= goal.latest);
+    if (isSettled || run.nowMs() >= goal.endMs) return found;
+  }
+}
