@@ -269,6 +269,7 @@ test('a backup from before the switch needs the old code, and a later one does n
   await using cluster = await countedCluster({ nodes: 1 });
   const early = await backedUp(t, cluster, 'a');
   await deploy(cluster, v2);
+  await reset(cluster, 'a');
   const late = await backedUp(t, cluster, 'a');
   const options = { nodes: 1, settings: { stateMachine: v2Alone } };
   await using fromLate = await restored(late.directory, options);
@@ -278,6 +279,7 @@ test('a backup from before the switch needs the old code, and a later one does n
   await fromEarly.openAll();
   assert.match(stoppedIn(fromEarly, 'a')[0] ?? '', /back as `previous`/);
   await deploy(fromEarly, v2);
+  await reset(fromEarly, 'a');
   assert.deepEqual(await countsAt(fromEarly, 'a'), [100]);
 });
 

@@ -107,7 +107,7 @@ function misfitOf(schema: Schema | undefined, input: string): string | undefined
   try {
     const parsing = parsed(schema, decodeValue(input));
     if (!types.isPromise(parsing)) {
-      const { value } = parsing as Awaited<typeof parsing>;
+      const { value } = parsing;
       return isDeepStrictEqual(value, decodeValue(input)) ? undefined : 'would change';
     }
     watch(parsing, () => {});
