@@ -113,6 +113,8 @@ const leaseMs = 1_000;
 export const model: Model<StateMachine, keyof typeof counters> = {
   profiles: ['ranges', 'quick', 'snapshots', 'disk', 'pauses', 'idle', 'elastic', 'everything'],
   counters,
+  // A subscription keeps one call waiting for each partition that has no replica on its node.
+  cluster: () => ({ settings: { queuedEntriesMax: 1_024 } }),
   begin(run) {
     const journal = oneOf(run.random, [
       { keptMs: 0, keptBytes: roomy, bytesMax: roomy },

@@ -81,10 +81,13 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
 
 /**
  * The oldest version whose code this replica may need at its next start. A start begins with the
- * stored state, and replays the switches and merges after it.
+ * stored state, and replays the switches and merges after it. That holds for a removed replica
+ * too, until its data is deleted.
  */
-export function neededVersionOf(replicas: Replicas, partition: Partition): number {
-  const { versioning, ranging, storage } = partition;
+export function neededVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const { versioning, ranging, storage, raft } = partition;
+  if (!hasReplica(partition) && (raft.log.lastIndex === 0 || ranging.applied.isEmptied))
+    return undefined;
   const { version = 0, oldestVersion = 0 } = versioning?.agenda ?? {};
   const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
   const isStored =

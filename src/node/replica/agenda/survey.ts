@@ -31,10 +31,10 @@ export const versionsTopic: Topic<readonly PartitionId[], readonly Facts[], Repl
       oldestVersion: whole,
       newestVersion: whole,
       heldVersion: optional(whole),
+      neededVersion: optional(whole),
       replica: optional(
         record<ReplicaFacts>({
           version: whole,
-          neededVersion: whole,
           confIndex: whole,
           // A member that is being readmitted has two replica ids.
           replicaIds: list(whole, 2 * memberCountMax),
@@ -65,7 +65,6 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   const isValid = trial?.failure !== undefined || nowMs(replicas) < (trial?.staleAtMs ?? 0);
   const replica = {
     version,
-    neededVersion: neededVersionOf(replicas, partition),
     confIndex: raft.confIndex,
     replicaIds: [...raft.progress.keys()],
     triedVersion: isValid ? (trial?.version ?? 0) : 0,
@@ -76,6 +75,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
     oldestVersion,
     newestVersion,
     heldVersion: heldVersionOf(replicas, partition),
+    neededVersion: neededVersionOf(replicas, partition),
     replica: hasReplica(partition) ? replica : undefined,
   };
 }

@@ -13,13 +13,13 @@ export interface Facts {
   readonly oldestVersion: number;
   readonly newestVersion: number;
   readonly heldVersion: number | undefined;
+  /** See `neededVersionOf`. */
+  readonly neededVersion: number | undefined;
   readonly replica: ReplicaFacts | undefined;
 }
 
 export interface ReplicaFacts {
   readonly version: number;
-  /** See `neededVersionOf`. */
-  readonly neededVersion: number;
   readonly confIndex: LogIndex;
   /** Voters and learners. */
   readonly replicaIds: readonly ReplicaId[];

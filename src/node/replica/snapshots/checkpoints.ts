@@ -13,7 +13,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { checkpointProposal } from '../state/proposals.ts';
 import { weighApplied } from './retention.ts';
-import { lastSnapshotBytes } from './stored.ts';
+import { checkpointBytesOf } from './stored.ts';
 
 /** Checkpoints that a node runs at a time; each may hold a whole state in memory. */
 const underWayMax = 2;
@@ -51,9 +51,8 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
   // At most one byte of snapshot is written per byte of log, so a large state gets fewer
-  // checkpoints. A machine with its own store writes no snapshot for a checkpoint.
-  const hasOwnStore = partition.machine?.appliedIndex !== undefined;
-  return isLong && (hasOwnStore || bytes >= lastSnapshotBytes(partition));
+  // checkpoints.
+  return isLong && bytes >= checkpointBytesOf(partition);
 }
 
 /**

@@ -8,7 +8,7 @@ import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { LogBase, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { NamedSnapshot, SnapshotDescriptor } from '../../shared/index.ts';
-import { descriptorOf, receivedPlace, storedName } from '../../shared/index.ts';
+import { descriptorOf, ledgerPart, partOf, receivedPlace, storedName } from '../../shared/index.ts';
 import { enqueueUnit } from '../apply/units.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
@@ -85,6 +85,12 @@ export function adoptSnapshot({ snapshots }: Partition, name: string): void {
 export function lastSnapshotBytes({ snapshots, storage }: Partition): number {
   const last = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
   return last?.stored?.byteLength ?? 0;
+}
+
+/** About the bytes that a checkpoint writes. Beside a machine's own store, that is the ledger. */
+export function checkpointBytesOf(partition: Partition): number {
+  if (partition.machine?.appliedIndex === undefined) return lastSnapshotBytes(partition);
+  return partOf(partition.storage.durableBase, ledgerPart)?.byteLength ?? 0;
 }
 
 /** Removes the snapshots that are no longer needed. */

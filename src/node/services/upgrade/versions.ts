@@ -47,7 +47,7 @@ function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[])
   const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(found, partitionId) }));
   const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
   const needed = found.members.flatMap(({ facts }) =>
-    ids.flatMap((id) => facts?.get(id)?.replica?.neededVersion || []),
+    ids.flatMap((id) => facts?.get(id)?.neededVersion || []),
   );
   const isComplete = found.members.every(({ facts }) => ids.every((id) => facts?.has(id)));
   return {
