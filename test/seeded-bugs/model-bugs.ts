@@ -506,9 +506,9 @@ export const modelBugs: readonly SeededBug[] = [
   {
     id: 'consumer-holds-nothing',
     says: 'The journal drops events that a named consumer has not acknowledged.',
-    profile: 'quick',
+    profile: 'ranges',
     model: 'subscriptions',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'heldPosition', change: { returns: 'Infinity' } }],
   },
   {

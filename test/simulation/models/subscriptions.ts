@@ -14,6 +14,7 @@ import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
+import { answerOf } from './support/play.ts';
 import { serviceParts } from './support/service-model.ts';
 
 const counters = {
@@ -222,12 +223,13 @@ async function consume(world: World, process: ModelProcess, end: Promise<unknown
   const { run, service, journal, consumed } = world;
   const ending = new AbortController();
   void end.then(() => ending.abort());
-  const options = { consumer: 'mails', leaseMs, signal: ending.signal };
+  const options = { consumer: 'mails', from: 'oldest', leaseMs, signal: ending.signal } as const;
   while (!ending.signal.aborted && !world.isConsumerGone) {
     try {
       for await (const { event } of process.node.subscribe(service, options)) {
         const { key, data } = event;
-        const last = consumed.get(key) ?? 0;
+        // The first events may have gone before the consumer was opened.
+        const last = consumed.get(key) ?? (journal.keptBytes < roomy ? data - 1 : 0);
         run.check(data <= last + 1, 'A consumer misses no event', () => `${key}: ${last}, ${data}`);
         run.count(data > last ? 'consumed' : 'repeated');
         consumed.set(key, Math.max(last, data));
@@ -236,9 +238,7 @@ async function consume(world: World, process: ModelProcess, end: Promise<unknown
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (isKommanderError(error, 'CURSOR_GONE')) {
-        // Events may have gone before the consumer was opened in all partitions.
-        const isEarly = consumed.size === 0 && journal.keptBytes < roomy;
-        const mayDrop = journal.bytesMax < roomy || isEarly;
+        const mayDrop = journal.bytesMax < roomy;
         run.check(mayDrop && error.details.reason === 'dropped', keptRule, () => error.message);
         world.isConsumerGone = true;
       }
@@ -264,18 +264,19 @@ async function checkEnd(
       const following = subscribers.map((each) => follow(world, process, each, pace));
       await Promise.all([...following, consume(world, process, process.sleep(pace.forMs))]);
     });
-    const truth = (await within(process, () => process.node.service(service).all())) ?? [];
-    const all = [
-      ...subscribers.map(({ counts }) => counts),
-      ...(world.isConsumerGone ? [] : [consumed]),
-    ];
-    behind = all.flatMap((counts, at) =>
-      truth.flatMap(([key, count]) =>
-        counts.get(key) === count
-          ? []
-          : `subscriber ${at} has ${counts.get(key)} of ${count} for ${key}`,
-      ),
-    );
+    // The waits of the subscriptions may still fill the queue of calls to other nodes.
+    const answer = await within(process, () => answerOf(() => process.node.service(service).all()));
+    if (answer?.kind !== 'done') continue;
+    const isExcused = (key: string): boolean =>
+      world.isConsumerGone || (world.journal.keptBytes < roomy && !consumed.has(key));
+    behind = answer.value.flatMap(([key, count]) => {
+      const all = [
+        ...subscribers.map(({ counts }) => counts),
+        ...(isExcused(key) ? [] : [consumed]),
+      ];
+      const had = all.map((counts) => counts.get(key));
+      return had.every((each) => each === count) ? [] : `${key} has ${count}, they ${had.join()}`;
+    });
     if (behind.length === 0) return;
   }
   run.check(false, 'In a healthy cluster, every subscriber gets all events', () => behind.join());
