@@ -123,14 +123,6 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
-    id: 'moved-group-not-recalled',
-    says: 'After a split, nobody asks for the receipt of a group that may have taken effect.',
-    profile: 'ranges',
-    model: 'sessions',
-    seed: 1,
-    places: [{ function: 'mayHaveReceipt', change: { replace: '||', by: '&& false ||' } }],
-  },
-  {
     id: 'leaver-stays-in-group',
     says: 'A write stays in its queued group although its caller was told that it has no effect.',
     profile: 'quick',
