@@ -116,10 +116,7 @@ test(
      all[0].openNode({}).catch((error) => console.log(error.stack));`,
     );
     assert.match(printed, new RegExp(`^${names.length}\\n`));
-    assert.match(
-      printed,
-      /at checkOptions \(.*kommander\/dist\/node\/shared\/options\.js:\d+:\d+\)/,
-    );
+    assert.match(printed, /at withDefaults \(.*kommander\/dist\/start\/defaults\.js:\d+:\d+\)/);
 
     // Nothing but the types of Node.js, which TypeScript programs for Node.js have.
     await symlink(

@@ -46,8 +46,8 @@ const switchLooks = { countMax: 600, pauseMs: 100 } as const;
  * without a hold, and through one more restart after the switch. After every restart it compares
  * the replicas.
  *
- * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a command
- *   has a bug, `load` fails, or the switch is blocked
+ * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a
+ *   command has a bug, `load` fails, or the switch is blocked
  */
 export async function checkDeployment<From extends Defined, To extends Defined>(
   check: DeploymentCheck<From, To>,

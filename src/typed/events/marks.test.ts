@@ -1,3 +1,5 @@
+// The marks by which a journal tells valid cursors from those of another history.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { allHashes, evenSpans } from '../../base/hash-spans.ts';

@@ -1,5 +1,5 @@
-// Splits and merges a state with the option `keyed`: a Map by the keys of the commands, or an object
-// of such Maps.
+// Splits and merges a state with the option `keyed`: a Map by the keys of the commands, or an
+// object of such Maps.
 
 import { types } from 'node:util';
 import { invalidOption } from '../../base/errors.ts';

@@ -51,7 +51,7 @@ export function sameSince(
   return other === undefined ? (all[0] ?? newest).number : other.number + 1;
 }
 
-/** The entry for a command of `apply`, or else for `{ name, input }`. Throws for any other value. */
+/** The entry for a command of `apply`, or else for `{ name, input }`. Throws for anything else. */
 export function entryOf(versions: Versions, command: unknown): ProposalInput {
   const { oldest, newest } = versions;
   const { apply, check, codec = jsonCodec } = newest.definition;

@@ -6,15 +6,15 @@ import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { anything, type SqliteReplica, sqliteReplica } from '../../test/support/sqlite-replica.ts';
-import { defineMachine } from '../index.ts';
-import { bytesOfSnapshot, joined, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { resultOf } from '../typed/commands/outcome.ts';
-import { loadSqlite } from '../wal/directory/node-sqlite.ts';
-import { scanLimits } from './digest.ts';
-import { type Database, sqlite } from './index.ts';
-import { resultLimits } from './own-tables.ts';
-import { walLimits } from './write-ahead-log.ts';
+import { defineMachine } from '../../src/index.ts';
+import { scanLimits } from '../../src/sqlite/digest.ts';
+import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { resultLimits } from '../../src/sqlite/own-tables.ts';
+import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
+import { bytesOfSnapshot, joined, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { resultOf } from '../../src/typed/commands/outcome.ts';
+import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
+import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'kommander-store-'));
 after(() => rmSync(root, { recursive: true }));

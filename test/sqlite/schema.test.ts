@@ -2,10 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { anything, type SqliteReplica, sqliteReplica } from '../../test/support/sqlite-replica.ts';
-import { defineMachine, type KeyRange, type SnapshotBytes, type SnapshotData } from '../index.ts';
-import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { type Database, sqlite } from './index.ts';
+import {
+  defineMachine,
+  type KeyRange,
+  type SnapshotBytes,
+  type SnapshotData,
+} from '../../src/index.ts';
+import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const dataOf = async (bytes: SnapshotBytes | Promise<SnapshotBytes>): Promise<SnapshotData> =>
   snapshotDataOf(await bytesOfSnapshot(await bytes), 10_000);

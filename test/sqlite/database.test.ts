@@ -13,12 +13,12 @@ import {
   SqliteIntrospector,
   SqliteQueryCompiler,
 } from 'kysely';
-import { anything, type SqliteReplica, sqliteReplica } from '../../test/support/sqlite-replica.ts';
-import { defineMachine } from '../index.ts';
-import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { preparedCountMax } from './connection.ts';
-import { randomBytesMax } from './functions.ts';
-import { type Database, drizzleClient, sqlite } from './index.ts';
+import { defineMachine } from '../../src/index.ts';
+import { preparedCountMax } from '../../src/sqlite/connection.ts';
+import { randomBytesMax } from '../../src/sqlite/functions.ts';
+import { type Database, drizzleClient, sqlite } from '../../src/sqlite/index.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const schema = `
   CREATE TABLE shows (id TEXT PRIMARY KEY, free INTEGER CHECK (free >= 0));
