@@ -130,7 +130,10 @@ function checkVersion(definition: AnyDefinition): void {
   if (apply !== undefined && previous.apply !== undefined && definition.codec !== previous.codec)
     throw mistake('codec', 'must be that of previous');
   if (canSplit(previous) && !canSplit(definition))
-    throw mistake('split', 'is missing: previous can be split, so this version must allow it too');
+    throw mistake(
+      'split',
+      'is missing: previous can be split, so repeat its keyed, keys, or split and merge',
+    );
 }
 
 /** A call without a key would see only a part of the state after the first split. */

@@ -31,6 +31,10 @@ export function refusedArgument(argument: string, cause: unknown): KommanderErro
 export function keyOf({ options }: Operation, input: unknown): string {
   const key: unknown = options?.key === undefined ? '' : options.key(input);
   if (isKey(key)) return key;
+  if (typeof key !== 'string')
+    throw new TypeError(
+      `the function key must return a string for it, but has returned ${typeof key}`,
+    );
   throw new TypeError(`its key must be a well-formed text of at most ${keyLengthMax} characters`);
 }
 

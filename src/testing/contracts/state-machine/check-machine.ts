@@ -20,7 +20,7 @@ import { dependenceText, findDependence, type Replay } from '../../determinism/d
 import { differenceOf, type Specimen, shown, specimenOf } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
 import { restoreOf, snapshotOf } from './bench.ts';
-import { findLateRefusal, withFirings } from './service-checks.ts';
+import { findForeignChange, findLateRefusal, withFirings } from './service-checks.ts';
 
 /** What `checkMachine` tries. */
 export interface MachineCheck<State, Command, Queries = unknown> {
@@ -106,7 +106,10 @@ async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
   // A database refuses the writes of queries, and undoes a command that fails.
   if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, () => []);
   await checkSteps(specimen, replay, (entry) => readsOf(check, definition.queries ?? {}, entry));
-  const mistake = await findLateRefusal(definition, () => replay.entries());
+  const replayed = () => replay.entries();
+  const mistake =
+    (await findLateRefusal(definition, replayed)) ??
+    (await findForeignChange(definition, replayed));
   if (mistake !== undefined) assert.fail(mistake);
 }
 

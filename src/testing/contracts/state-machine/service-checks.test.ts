@@ -79,3 +79,23 @@ test('the mistakes of timers, and of queries with a schema, are found', async ()
     /the query "last" changes the state/,
   );
 });
+
+test('a command of a keyed service that changes the entry of another key is found', async () => {
+  const byFrom = { key: ({ from }: { from: string; to: string }) => from };
+  const machine = defineMachine({
+    initial: () => ({ accounts: new Map<string, number>() }),
+    keyed: true,
+    commands: {
+      pay: command(byFrom, ({ accounts }, { to }) => void accounts.set(to, 1)),
+      close: command(byFrom, ({ accounts }, { to }) => accounts.delete(to)),
+    },
+  });
+  const own = { name: 'pay', input: { from: 'a', to: 'a' } } as const;
+  await checkMachine(machine, { commands: [own] });
+  for (const name of ['pay', 'close'] as const) {
+    const input = { from: 'b', to: name === 'pay' ? 'c' : 'a' };
+    await assert.rejects(checkMachine(machine, { commands: [own, { name, input }] }), {
+      message: new RegExp(`"${name}" has the key "b", but changes the entry "${input.to}"`),
+    });
+  }
+});

@@ -1,5 +1,5 @@
 // What `checkMachine` does for services only: it fires their timers, and finds commands that change
-// a state in memory before they fail.
+// a state in memory before they fail, or change the entries of other keys.
 
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../base/assert.ts';
@@ -9,14 +9,15 @@ import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.
 import { timestampAt } from '../../../time/timestamp.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';
 import { defineMachine } from '../../../typed/machine.ts';
+import { mapsOf } from '../../../typed/memory/keyed.ts';
 import { Refused } from '../../../typed/service/context.ts';
 import { callType } from '../../../typed/service/formats.ts';
-import type { Operation } from '../../../typed/service/operations.ts';
+import type { CommandContext, Operation } from '../../../typed/service/operations.ts';
 import { placeOf, shown } from '../../determinism/differences.ts';
 
 /** Entries that fire timers. A timer that sets itself again would never end. */
 export const firingsMax = 100;
-/** Failures of each command before which the state is copied. */
+/** Runs of each command before which the state is copied. */
 const copiesMax = 50;
 
 /** The entries of the commands, and after them those that fire the timers, each at its time. */
@@ -52,20 +53,53 @@ export async function findLateRefusal(
 ): Promise<string | undefined> {
   if (definition.commands === undefined) return undefined;
   const failedRuns = new Map<string, number[]>();
-  await applyWatched(definition, entries(), ({ name, number }) => () => {
-    const numbers = failedRuns.get(name) ?? [];
-    if (numbers.length < copiesMax) failedRuns.set(name, [...numbers, number]);
-  });
+  await applyWatched(definition, entries(), ({ name, number }) => ({
+    threw() {
+      const numbers = failedRuns.get(name) ?? [];
+      if (numbers.length < copiesMax) failedRuns.set(name, [...numbers, number]);
+    },
+  }));
   let mistake: string | undefined;
   await applyWatched(definition, entries(), ({ name, number, state, input }) => {
     if (!failedRuns.get(name)?.includes(number)) return undefined;
     const [before, given] = [structuredClone(state), shown(input)];
-    return (thrown) => {
+    const threw = (thrown: unknown) => {
       const after = structuredClone(state);
       if (isDeepStrictEqual(before, after)) return;
       const how = thrown instanceof Refused ? 'refuses' : 'throws for';
       mistake ??= `the command "${name}" changes the state ${placeOf([before, after])}, and then ${how} ${given}\n  A change of a state in memory is not undone. Make all checks before the first change.`;
     };
+    return { threw };
+  });
+  return mistake;
+}
+
+/**
+ * @returns the mistake of the first command of a `keyed` service that changes another key's entry
+ */
+export async function findForeignChange(
+  definition: AnyDefinition,
+  entries: () => readonly CommittedEntry[],
+): Promise<string | undefined> {
+  if (definition.commands === undefined || definition.keyed !== true) return undefined;
+  const runCounts = new Map<string, number>();
+  let mistake: string | undefined;
+  await applyWatched(definition, entries(), ({ name, state, key }) => {
+    const count = runCounts.get(name) ?? 0;
+    runCounts.set(name, count + 1);
+    if (count >= copiesMax) return undefined;
+    const before = new Map(structuredClone(mapsOf(state as object)));
+    const returned = () => {
+      for (const [field, after] of structuredClone(mapsOf(state as object))) {
+        const old = before.get(field) ?? new Map<string, unknown>();
+        const other = [...old.keys(), ...after.keys()].find(
+          (each) => String(each) !== key && !isDeepStrictEqual(old.get(each), after.get(each)),
+        );
+        if (other === undefined) continue;
+        mistake ??= `the command "${name}" has the key "${key}", but changes the entry "${other}" of ${field || 'the state'}\n  After a split, that entry may be in another partition, and the change would be lost. Keep data that changes together under one key.`;
+      }
+    };
+    return { returned };
   });
   return mistake;
 }
@@ -76,22 +110,31 @@ interface Run {
   readonly number: number;
   readonly state: unknown;
   readonly input: unknown;
+  readonly key: string;
 }
 
-/** @param before is called before each run; its result is called if the run throws */
+interface RunWatcher {
+  returned?(): void;
+  threw?(thrown: unknown): void;
+}
+
+/** @param before is called before each run; its result is told how the run ends */
 async function applyWatched(
   definition: AnyDefinition,
   entries: readonly CommittedEntry[],
-  before: (run: Run) => ((thrown: unknown) => void) | undefined,
+  before: (run: Run) => RunWatcher | undefined,
 ): Promise<void> {
   let count = 0;
   const commands = Object.entries<Operation>(definition.commands ?? {}).map(([name, command]) => {
     const watched: Operation = (state, input, context) => {
-      const onThrown = before({ name, number: count++, state, input });
+      const { key } = context as CommandContext;
+      const watcher = before({ name, number: count++, state, input, key });
       try {
-        return command(state, input, context);
+        const result = command(state, input, context);
+        watcher?.returned?.();
+        return result;
       } catch (thrown) {
-        onThrown?.(thrown);
+        watcher?.threw?.(thrown);
         throw thrown;
       }
     };
