@@ -6,6 +6,7 @@ import { seedsOf } from '../../test/support/test-size.ts';
 import { seededRandom } from '../base/random.ts';
 import { afterMove, type Layout, type LedPartition, type Move } from './balance-layout.ts';
 import { planBalance } from './balance-plan.ts';
+import { hostProblem, sameHostCount, withHost } from './hosts.ts';
 import { averaged, type Heated, nextHeats } from './load.ts';
 import { canElect, mayVote, nodeStates, type PlacedNode } from './placement.ts';
 import { votersOf } from './placement-repair.ts';
@@ -207,4 +208,34 @@ test('with factor 0, a partition gets the members of partition 0, and keeps othe
 
 test('a plan for 10,000 partitions ends at its limit', () => {
   assert.equal(planBalance(layoutOf('abcde', 10_000), 3).length, 3);
+});
+
+test('plans end with the voters of each partition on as many hosts as possible', () => {
+  for (const seed of seedsOf(120, 50_000)) {
+    const random = seededRandom(seed);
+    const hasTrouble = seed % 2 === 0;
+    const layout = randomLayout(seed, hasTrouble);
+    const nodes = layout.nodes.map((each) => ({
+      ...each,
+      labels: withHost(each.labels, `h${random.below(3)}`),
+    }));
+    const { partitions } = settle({ ...layout, nodes });
+    const hostCount = (some: readonly PlacedNode[]): number =>
+      new Set(some.map(({ zone, labels }) => `${zone} ${labels.at(-1)}`)).size;
+    for (const partition of hasTrouble ? [] : partitions) {
+      const able = nodes.filter((each) => mayVote(each, partition));
+      const possible = Math.min(partition.factor, hostCount(able));
+      assert.ok(hostCount(votersOf(nodes, partition)) >= possible, `seed ${seed}`);
+    }
+  }
+});
+
+test('a host is a problem if it has several voters and the others are no quorum', () => {
+  const on = (hosts: string): PlacedNode[] =>
+    hosts.split('').map((host, at) => node(`n${at}`, { labels: withHost([], host) }));
+  assert.match(hostProblem(on('xyy')) ?? '', /host y, which has 2 of 3 voters/);
+  assert.match(hostProblem(on('xxyz')) ?? '', /host x, which has 2 of 4 voters/);
+  for (const hosts of ['x', 'xyz', 'xxyyz']) assert.equal(hostProblem(on(hosts)), undefined);
+  assert.equal(hostProblem([node('a'), node('b')]), undefined);
+  assert.equal(sameHostCount(node('a'), [node('b')]), 0);
 });

@@ -3,6 +3,7 @@
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { Move } from './balance-layout.ts';
+import { sameHostCount } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
 import {
   bestVoters,
@@ -39,8 +40,10 @@ export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | un
   if (to !== undefined) roles.set(to.nodeId, 'voter');
   if (from !== undefined) roles.set(from.nodeId, shouldLearn(from, partition) ? 'learner' : 'none');
   let reason = `the number of its voters is ${present.length} and should be ${best.length}`;
-  if (from !== undefined && to !== undefined)
-    reason = canElect(present) ? 'its voters can be spread better over the zones' : noCampaign;
+  if (from !== undefined && to !== undefined) {
+    const places = sameHostCount(from, after) > 0 ? 'hosts' : 'zones';
+    reason = canElect(present) ? `its voters can be spread better over the ${places}` : noCampaign;
+  }
   return {
     from: from?.nodeId,
     to: to?.nodeId,

@@ -1,9 +1,10 @@
-// Chooses the nodes that should hold one partition: as many as its factor says, with its labels, in
-// different zones. New partitions, changes of the members and the balancer all use these pure
-// functions, so their choices agree (docs/internals/cluster.md#the-balancer).
+// Chooses the nodes that should hold one partition: as many as its factor says, with its labels, on
+// different hosts and zones. New partitions, changes of the members and the balancer all use these
+// pure functions, so their choices agree (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import { sameHostCount } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
 import type { Placement, Policy, Site } from './partition-map.ts';
 
@@ -112,6 +113,7 @@ export function bestVoters(
   const rank = (node: PlacedNode): number[] => [
     unfitness(node, partition),
     Number(node.electionPriority === 0 && !canElect(chosen)),
+    sameHostCount(node, chosen),
     neighbourCount(node, chosen),
     Number(!voters.includes(node.nodeId)),
     // An interrupted move continues with the node that has begun to catch up.

@@ -49,6 +49,7 @@ type CheckedOptions = WithDefaults<
   | 'keyRouting'
   | 'balance'
   | 'zone'
+  | 'host'
   | 'discovery'
   | 'stateMachine'
   | 'machines'
@@ -119,6 +120,7 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   replicationFactor: servedRows.replicationFactor,
   balance: aFlag,
   zone: aName,
+  host: aName,
   labels: { expected: labelsRule, accepts: areLabels, byDefault: [] },
   wal: { ...anAdapter, isRequired: true },
   transport: { ...anAdapter, isRequired: true },
@@ -222,7 +224,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     hasDiscovery: discovery !== undefined,
     machines,
     holdVersions: heldVersions({ ...checked, machines }, checked.holdVersions),
-    labels: checked.labels.toSorted(),
+    labels: labelsBesideHost(checked.labels, checked.host),
     clock,
     storeHome: {
       // The process may change its working directory later.
@@ -262,6 +264,16 @@ function joinEndpointsOf(options: NodeOptions, bootstrapExpect: number): NodeSet
 function areJoinEndpoints(join: unknown): boolean {
   if (!Array.isArray(join) || join.length > memberCountMax) return false;
   return Array.from<unknown>(join).every((endpoint) => isEndpoint(endpoint, 'join', 1));
+}
+
+/** The host is reported as one more label. @throws INVALID_OPTION */
+function labelsBesideHost(labels: readonly string[], host: string | undefined): string[] {
+  if (host !== undefined && labels.length >= mapLimits.labelsMax)
+    throw invalidOption(
+      'labels',
+      `must be fewer than ${mapLimits.labelsMax} on a node with a host`,
+    );
+  return labels.toSorted();
 }
 
 export function areLabels(labels: unknown): boolean {

@@ -185,6 +185,11 @@ export const serveOptionTable = {
     help: 'zone of this node',
     note: 'the replicas of a partition are placed in different zones',
   },
+  host: {
+    value: { ...nodeId, placeholder: 'NAME' },
+    help: 'name of the computer that this node shares with others',
+    note: 'not an address; the voters of a partition are spread over the hosts',
+  },
   labels: { value: labels, help: 'labels of this node that a partition may ask for: ssd,eu' },
   splitBytes: {
     value: byteCount(65_536, 1_099_511_627_776),

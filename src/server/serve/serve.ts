@@ -47,6 +47,7 @@ const passedOnNames = [
   'replicationFactor',
   'balance',
   'zone',
+  'host',
   'labels',
   'quotaBytes',
   'memoryBytesMax',

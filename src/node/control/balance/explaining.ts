@@ -5,9 +5,10 @@ import { choice, list, nothing, optional, record, text, whole } from '../../../b
 import { memberCountMax } from '../../../base/node-limits.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { planBalance } from '../../../cluster/balance-plan.ts';
+import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
 import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
-import { shortage } from '../../../cluster/placement-repair.ts';
+import { shortage, votersOf } from '../../../cluster/placement-repair.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/index.ts';
@@ -140,6 +141,9 @@ function partitionProblems(control: Control, seen: Survey, moves: readonly Move[
     note(id, seen.watch.partitions.get(id)?.failure?.reason);
   for (const partition of seen.partitions)
     note(partition.partitionId, shortage(seen.nodes, partition));
+  note(0, hostProblem(seen.nodes.filter(({ role }) => role === 'voter')));
+  for (const partition of seen.partitions)
+    note(partition.partitionId, hostProblem(votersOf(seen.nodes, partition)));
   return [...concerned].map(([problem, ids]) => {
     const more = ids.length > namedMax ? ` and ${ids.length - namedMax} more` : '';
     return `partition${ids.length > 1 ? 's' : ''} ${ids.slice(0, namedMax).join(', ')}${more}: ${problem}`;

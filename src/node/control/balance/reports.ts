@@ -5,6 +5,7 @@ import { flag, list, optional, record, text, whole } from '../../../base/codec.t
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import { withHost } from '../../../cluster/hosts.ts';
 import { mapLimits, type Site } from '../../../cluster/partition-map.ts';
 import { type PlacedNode, roleIn } from '../../../cluster/placement.ts';
 import { isJoining, type RosterMember } from '../../../cluster/roster.ts';
@@ -75,7 +76,7 @@ export const reportTopic: Topic<ReportRequest, NodeReport, Control> = {
     const { startId, tickCount } = control.node;
     const { writer } = control.replicas;
     const { balance } = control;
-    const { zone, labels, electionPriority } = control.settings;
+    const { zone, host, labels, electionPriority } = control.settings;
     if (slowElections > 0) balance.slowUntil = nowElections(control) + slowElections;
     const partitions = [...control.replicas.partitions.values()].filter(({ id }) =>
       control.cluster.map.entries.has(id),
@@ -84,7 +85,7 @@ export const reportTopic: Topic<ReportRequest, NodeReport, Control> = {
     const isSlow = control.replicas.lag.isOutdone && !control.replicas.lag.isApplicationSilent;
     return {
       zone,
-      labels,
+      labels: withHost(labels, host),
       electionPriority,
       isDiskFull: isDiskFull(control.replicas),
       slowElections: Math.max(electionsUntil(control, balance.slowUntil), isSlow ? 1 : 0),

@@ -74,6 +74,11 @@ export interface NodeOptions {
   readonly balance?: boolean;
   /** The zone of this node. The replicas of a partition are placed in different zones. */
   readonly zone?: string;
+  /**
+   * A name for the computer of this node. With a `replicationFactor` and enough hosts, the voters
+   * of a partition are placed on different hosts.
+   */
+  readonly host?: string;
   /** What the placement of a partition may ask of this node. */
   readonly labels?: readonly string[];
   /** The log store; a new one for each `openNode`. */
