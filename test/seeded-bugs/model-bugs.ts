@@ -508,7 +508,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The leader switches to the newest version, whatever code the other members have.',
     profile: 'quick',
     model: 'versions',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'limitOf', beside: 'planSwitch', change: { returns: 'undefined' } }],
   },
   {
