@@ -6,14 +6,19 @@ import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import type * as discoveries from '../src/discovery/static.ts';
 import type * as library from '../src/index.ts';
 import { defineMachine, type KommanderNode } from '../src/index.ts';
+import type * as transports from '../src/transport/grpc.ts';
+import type * as stores from '../src/wal/segment.ts';
 import { folder } from './support/backups.ts';
 import { root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { unpackCommit } from './support/release-files.ts';
 import { sized } from './support/test-size.ts';
 import { releases } from './upgrades/releases.ts';
+
+type Exports = typeof library & typeof stores & typeof transports & typeof discoveries;
 
 const plain = {
   initial: () => ({ total: 0 }),
@@ -46,8 +51,9 @@ test(
 
     async function start(nodeId: string, from: string) {
       await nodes.get(nodeId)?.close();
-      const load = (file: string) => import(pathToFileURL(join(from, 'src', file)).href);
-      const { defineMachine: define, openNode } = (await load('index.ts')) as typeof library;
+      const load = (file: string) =>
+        import(pathToFileURL(join(from, 'src', file)).href) as Promise<Exports>;
+      const { defineMachine: define, openNode } = await load('index.ts');
       const stateMachine = (from === root ? next : define(plain)) as typeof next;
       const node = await openNode({
         ...{ nodeId, listen: members[nodeId] ?? '', stateMachine, worker: from === root },

@@ -230,7 +230,10 @@ async function twoVersions(machine: typeof v2): Promise<NodeCluster> {
   await deploy(cluster, machine, { nodeIds: ['a', 'b'] });
   await cluster.crash('c');
   await cluster.run(10 * electionMs);
-  assert.deepEqual((await countsAt(cluster, 'a', machine)).sort(), [1, 100]);
+  assert.deepEqual(
+    (await countsAt(cluster, 'a', machine)).sort((a, b) => a - b),
+    [1, 100],
+  );
   return cluster;
 }
 

@@ -143,11 +143,13 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         if (isDeletable) run.count('deleted');
         return heldVersion ? { holdVersions: { stateMachine: heldVersion } } : {};
       },
-      async actor({ node, random, sleep, restart }) {
+      async actor(process) {
+        const { node, random } = process;
+        const sleep = (ms: number): Promise<void> => process.sleep(ms);
         for (await sleep(random.below(500)); !run.isOver; await sleep(200 + random.below(800))) {
           if (buildOf(node.nodeId) !== wanted()) {
             run.count('deployed');
-            return restart(random.below(200));
+            return process.restart(random.below(200));
           }
           if (isDeletable || wanted().version < 3) continue;
           const status = await node.upgradeStatus().catch(() => undefined);
@@ -160,8 +162,9 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         const isAnew = client.random.below(4) === 0;
         counted.begun += 1;
         const answer = await client.call(({ node }) => {
-          const { add, addAnew = add } = node.service(buildOf(node.nodeId).service);
-          return (isAnew ? addAnew : add)(run.key(number));
+          const { service, version } = buildOf(node.nodeId);
+          const { add, addAnew } = node.service(service);
+          return (isAnew && version > 1 ? addAnew : add)(run.key(number));
         });
         if (answer.kind === 'failed' && answer.error.code === 'MACHINE_VERSION') {
           run.count('early');
