@@ -4,7 +4,7 @@
 //   npm run build && node examples/booking.ts a 7131 1
 //   curl 127.0.0.1:7131/book -d '{ "show": "hamlet", "id": "b1", "seats": 2 }'
 
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { command, defineMachine, isKommanderError, openNode, query } from 'kommander';
 import * as v from 'valibot';
@@ -74,7 +74,7 @@ const { expire: _forTimersOnly, ...service } = node.service(shows);
 const operator = { status: () => node.status(), split: () => node.splitPartition(shows) };
 const routes = new Map(Object.entries({ ...service, ...operator }));
 const statuses: Record<string, number> = { INVALID_ARGUMENT: 400, COMMAND_REFUSED: 409 };
-createServer(async (request, response) => {
+async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
   try {
     const route = routes.get(request.url?.slice(1) ?? '');
     if (route === undefined) response.writeHead(404).end();
@@ -83,7 +83,8 @@ createServer(async (request, response) => {
     response.writeHead(isKommanderError(error) ? (statuses[error.code] ?? 503) : 400);
     response.end(JSON.stringify(isKommanderError(error) ? error : { message: 'send JSON' }));
   }
-}).listen(Number(port), '127.0.0.1');
+}
+createServer((...both) => void answer(...both)).listen(Number(port), '127.0.0.1');
 
 // The nodes share the events. One that a failed node has not finished goes to another.
 const bookings = node.subscribe(shows, { consumer: 'mails', leaseMs: 3_000, timeoutMs: 2 ** 30 });

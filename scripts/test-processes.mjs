@@ -11,7 +11,7 @@ import { root } from './bootstrap.mjs';
  * Folders whose test files leave nothing behind in their process. The others start processes, or
  * measure their own.
  */
-const sharingFolders = ['src', 'test/cli', 'test/node', 'test/paper', 'test/sqlite'];
+const sharingFolders = ['src', 'test/cli', 'test/node', 'test/paper'];
 /** More would leave a processor without work at the end of a run. */
 const filesPerProcess = 10;
 

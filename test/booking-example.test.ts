@@ -16,9 +16,14 @@ const nodeIds = ['a', 'b', 'c'];
 const showNames = ['hamlet', 'lear', 'macbeth', 'othello'];
 
 interface Theatre {
-  start(nodeId: string, version: number): Promise<void>;
-  stop(nodeId: string, signal: NodeJS.Signals): Promise<void>;
-  post(nodeId: string, route: string, input?: unknown): Promise<{ status: number; body: unknown }>;
+  start(this: void, nodeId: string, version: number): Promise<void>;
+  stop(this: void, nodeId: string, signal: NodeJS.Signals): Promise<void>;
+  post(
+    this: void,
+    nodeId: string,
+    route: string,
+    input?: unknown,
+  ): Promise<{ status: number; body: unknown }>;
   /** The lines that all processes have printed. */
   readonly printed: string[];
 }

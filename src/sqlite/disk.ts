@@ -83,7 +83,7 @@ async function runInWorker(path: string, statements: readonly string[]): Promise
   const own = worker;
   own.ref();
   own.postMessage({ path, statements });
-  const [answer]: unknown[] = await once(own, 'message').catch((error: unknown) => {
+  const [answer] = await (once(own, 'message') as Promise<unknown[]>).catch((error: unknown) => {
     worker = undefined;
     throw error;
   });

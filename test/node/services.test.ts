@@ -73,7 +73,7 @@ function at(cluster: NodeCluster, nodeId: string): ServiceHandle<typeof shows> {
 
 test('a command has its own input, result and refusals, on every node', async () => {
   await using cluster = await opened();
-  const { drive } = cluster;
+  const drive = cluster.drive.bind(cluster);
   await drive(at(cluster, 'a').open('hamlet'));
   const { free } = await drive(at(cluster, 'b').book({ show: 'hamlet', id: '1' }));
   assert.equal(free satisfies number, 4);
@@ -205,7 +205,7 @@ const changes: Record<string, (cluster: NodeCluster) => Promise<unknown>> = {
 for (const [name, change] of Object.entries(changes))
   test(`timers fire once and not early, and can be replaced and cancelled, across ${name}`, async () => {
     await using cluster = await opened();
-    const { drive } = cluster;
+    const drive = cluster.drive.bind(cluster);
     const dueTimes = [];
     for (const show of names) {
       const service = at(cluster, 'a');

@@ -32,7 +32,10 @@ test('a write of the client ends the way back, unless the server holds it open',
   const [free, held] = await Promise.all([singleServer(t), singleServer(t, { holdGeneration: 3 })]);
   assert.match((await status(free)).stdout, /to generation 1\n.*--hold-generation 1 prevents/);
   for (const url of [free, held]) await createClient({ urls: [url] }).put('k', 'v');
-  assert.match((await status(free)).stdout, /to generation 4; earlier ones lack sessions.*\n$/);
+  assert.match(
+    (await status(free)).stdout,
+    /to generation 4; earlier ones lack sessions.*\n.*--hold-generation 4 prevents that\n$/,
+  );
   assert.match((await status(held)).stdout, /^sessions.* held back by a \(--hold-generation\)$/m);
 });
 

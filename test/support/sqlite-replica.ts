@@ -12,7 +12,7 @@ import { instanceOf } from '../../src/typed/machine.ts';
 import { encodeRequest } from '../../src/typed/service/formats.ts';
 import { dataCodec } from '../../src/typed/table/data-codec.ts';
 
-export const replicaTimeMs: number = Date.UTC(2030, 0, 2, 3, 4, 5, 678);
+const replicaTimeMs: number = Date.UTC(2030, 0, 2, 3, 4, 5, 678);
 
 interface Definition {
   (): StateMachine;

@@ -287,7 +287,10 @@ test('named machines get their partitions, are split, and keep their states over
 
 test('a subscription follows a split, and a consumer is listed', async () => {
   const counters = countersOf();
-  await using other = await open({ wal: memoryWal(), stateMachine: counters });
+  await using other = await open({
+    wal: durableWal({ path: path.join(directory, 'events') }),
+    stateMachine: counters,
+  });
   const { items } = follow(other.subscribe(counters, { consumer: 'mails' }));
   const addAll = () => Promise.all(keys.map((key) => other.service(counters).add(key)));
   await addAll();

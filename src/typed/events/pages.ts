@@ -22,7 +22,7 @@ import {
   passLeaps,
 } from './marks.ts';
 
-export const pageLimits = { countMax: 512, lengthMax: 262_144 } as const;
+const pageLimits = { countMax: 512, lengthMax: 262_144 } as const;
 
 /** Where hashes begin that have no position yet. */
 export const beginnings = ['first', 'oldest', 'now'] as const;

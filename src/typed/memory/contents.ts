@@ -40,8 +40,21 @@ export function migrate(versions: Versions, contents: Contents, to: number): voi
     const { migrate: step } = version.definition;
     const state = typeof step === 'function' ? step(contents.state) : undefined;
     contents.state = checkedState(version, 'migrate', state ?? contents.state);
+    checkNewFields(versionAt(versions, version.number - 1), version, contents.state);
     contents.header.version = version.number;
   }
+}
+
+/** A migration that lacks its `return` looks like one that has changed the state in place. */
+function checkNewFields(previous: Version, version: Version, state: object): void {
+  const earlier = previous.definition.initial();
+  const names = Object.keys(version.definition.initial());
+  const lacked = names.find((name) => !(name in earlier || name in state));
+  if (lacked !== undefined)
+    throw invalidOption(
+      'migrate',
+      `of version ${version.number} has not added the field "${lacked}", which initial has; it must return the new state, or change the old one`,
+    );
 }
 
 function checkedState({ definition }: Version, option: string, state: unknown): object {

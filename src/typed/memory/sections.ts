@@ -22,7 +22,7 @@ export function* encodeSections(first: Pieces, second: () => Pieces): Steps {
   yield* piecesOf(second());
 }
 
-export function piecesOf(bytes: Pieces): Iterable<Uint8Array> {
+function piecesOf(bytes: Pieces): Iterable<Uint8Array> {
   return bytes instanceof Uint8Array ? [bytes] : bytes;
 }
 
@@ -80,7 +80,7 @@ async function filled<Bytes extends Uint8Array>(
 
 class Source {
   restBytes: number;
-  readonly #pieces: AsyncIterator<Uint8Array>;
+  readonly #pieces: AsyncIterator<Uint8Array, undefined>;
   /** Taken from the snapshot but not given out yet, in reverse order. */
   readonly #held: Uint8Array[] = [];
 

@@ -10,7 +10,7 @@ import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { type Call, decodeRequest, inputAt } from './formats.ts';
 import type { Operation } from './operations.ts';
-import { type Parsed, parsed } from './schema.ts';
+import { parsed } from './schema.ts';
 import { type Version, versionAt } from './versions.ts';
 
 /** The answer to a call: the partition's version, and what the query has returned if it ran. */
@@ -58,7 +58,7 @@ function answerToJson(replica: Replica, { queries }: Version, bytes: Uint8Array)
   if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
   const input = parsed(query.options?.input, argument);
   if (!types.isPromise(input))
-    return read(replica, query, (input as Parsed).value, replica.store.header.timeMs);
+    return read(replica, query, input.value, replica.store.header.timeMs);
   watch(input, () => {});
   throw new Error('its schema is asynchronous, which only node.service() can wait for');
 }

@@ -10,7 +10,7 @@ import { copiedResult, failureAt, outcomeOf } from '../commands/commands.ts';
 import { causeIn, keptCause } from '../commands/kept-cause.ts';
 import { type Bug, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
-import type { AnyDefinition } from '../definition.ts';
+import type { AnyDefinition, CommandEntry } from '../definition.ts';
 import { applyConsumerStep, consumerCall } from '../events/consumers.ts';
 import type { Instance } from '../instance.ts';
 import { commandIn } from './calls.ts';
@@ -25,9 +25,17 @@ import {
   inputAt,
 } from './formats.ts';
 import { addRecord } from './journal.ts';
+import { countOtherKeys } from './keys.ts';
 import type { ServiceStore } from './store.ts';
 import { advanceTime } from './time.ts';
-import { otherKind, type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
+import {
+  editedVersion,
+  otherKind,
+  type Version,
+  type Versions,
+  versionAt,
+  versionsBetween,
+} from './versions.ts';
 
 /** One replica of a typed machine. */
 export interface Replica {
@@ -98,7 +106,8 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
     const data = inputAt(call, version.number) as Uint8Array;
     return plainOutcome(replica, version, { ...entry, type: commandType, data });
   }
-  if (!isMeant || !version.commands.has(name))
+  if (isMeant && !version.commands.has(name)) throw editedVersion(version, name);
+  if (!isMeant)
     return versionFailure({
       command: name,
       partitionId: entry.partitionId,
@@ -182,9 +191,12 @@ function runCommand(replica: Replica, occasion: Occasion, run: Run): unknown {
     const command = version.commands.get(run.name);
     if (command === undefined)
       throw new TypeError(`a timer has fired "${run.name}", which version ${version.number} lacks`);
+    const otherCount = definition.keyed ? countOtherKeys(store.state, key) : 0;
     const result = store.running(context, () =>
       command(store.state, run.input(), context as never),
     );
+    if (definition.keyed && countOtherKeys(store.state, key) !== otherCount)
+      reportOtherKey(instance, entry, run.name);
     step = 'result';
     outcome = copiedResult(definition, result);
   } catch (error) {
@@ -208,6 +220,14 @@ function runCommand(replica: Replica, occasion: Occasion, run: Run): unknown {
     else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
   }
   return outcome;
+}
+
+/** The command still succeeds, because what it has changed stays. */
+function reportOtherKey({ onBug }: Instance<object>, entry: CommandEntry, name: string): void {
+  const error = new TypeError(
+    `the command ${name} has added or deleted an entry of another key than its own, which a split or merge would lose; keep such data under one key, or leave out keyed`,
+  );
+  onBug?.({ partitionId: entry.partitionId, index: entry.index, error });
 }
 
 /** Every node gives its caller the same copy of the details. */

@@ -78,7 +78,7 @@ function callOf(versions: Versions, command: unknown): Call {
     watch(input, () => {});
     throw new Error('its schema is asynchronous, which only node.service() can wait for');
   }
-  const { value } = input as Awaited<typeof input>;
+  const { value } = input;
   const firstVersion = sameSince(versions, 'commands', name);
   return { name, key: keyOf(operation, value), firstVersion, lastVersion, inputs: [value] };
 }

@@ -49,6 +49,6 @@ export function checkedHeader(value: unknown): Header {
     isMarks(header?.marks) &&
     [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
-    return header as Header;
+    return header;
   throw new MalformedBytesError('the header of a service is not valid');
 }

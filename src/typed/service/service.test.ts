@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { must } from '../../base/assert.ts';
 import { encode } from '../../base/codec.ts';
 import { seededRandom } from '../../base/random.ts';
 import { serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
@@ -10,7 +11,7 @@ import type { ProposalInput, StateMachine } from '../../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts';
 import { timestampAt } from '../../time/timestamp.ts';
 import { resultOf } from '../commands/outcome.ts';
-import { defineMachine } from '../machine.ts';
+import { defineMachine, instanceOf } from '../machine.ts';
 import { TimerHeap } from '../memory/timer-heap.ts';
 import { effectLimits } from './context.ts';
 import { keyLengthMax } from './formats.ts';
@@ -70,7 +71,7 @@ test('the time never goes back, and goes on after a clock that was far ahead', a
 });
 
 test('a command that is refused or throws leaves no timer', async () => {
-  for (const end of [({ refuse }: CommandContext) => refuse('NO'), () => JSON.parse('')]) {
+  for (const end of [({ refuse }: CommandContext) => refuse('NO'), (): unknown => JSON.parse('')]) {
     const { run, dueMs } = scripted((context) => {
       context.setTimer('t', { afterMs: 1 }, 'ring');
       return end(context);
@@ -135,6 +136,50 @@ test('a service and a machine with apply do not take each other’s log or snaps
   assert.throws(() => applyTo(service(), plain.encode(1)), stopped);
   await assert.rejects(async () => service().restore?.(await dataOf(plain())), stopped);
   await assert.rejects(async () => plain().restore?.(await dataOf(machine)), stopped);
+});
+
+test('a command that was renamed without a new version stops the replica', () => {
+  const { service } = scripted(() => 0);
+  const edited = defineMachine({ initial: () => ({}), commands: { renamed: () => 0 } });
+  assert.throws(() => applyTo(edited(), service.encode({ name: 'run', input: undefined })), {
+    code: 'APPLY_FAILED',
+    message: /the command "run" of version 1, which this node's definition of that version lacks/,
+  });
+});
+
+test('a migration that leaves out a new field fails', () => {
+  const { service } = scripted(() => 0);
+  const next = defineMachine({
+    version: 2,
+    previous: service,
+    initial: () => ({ rung: [] as number[], added: 0 }),
+    migrate: (state) => void { ...state, added: 0 },
+    commands: {},
+  });
+  const machine = next();
+  applyTo(machine, service.encode({ name: 'run', input: undefined }));
+  const data = encode(serviceStepCodec, { kind: 'switch', version: 2 });
+  assert.throws(
+    () => applyTo(machine, { type: serviceStepType, data }),
+    /not added the field "added"/,
+  );
+});
+
+test('a keyed command that adds an entry of another key is reported as a bug', () => {
+  const service = defineMachine({
+    initial: () => ({ sums: new Map<string, number>() }),
+    keyed: true,
+    commands: {
+      pay: command({ key: (_to: string) => 'ada' }, ({ sums }, to) => sums.set(to, 1).size),
+    },
+  });
+  const machine = service();
+  const bugs: string[] = [];
+  must(instanceOf(machine), 'it is typed').onBug = ({ error }) => bugs.push(error.message);
+  assert.equal(applyTo(machine, service.encode({ name: 'pay', input: 'ada' })), 1);
+  assert.equal(bugs.length, 0);
+  assert.equal(applyTo(machine, service.encode({ name: 'pay', input: 'bob' })), 2);
+  assert.match(bugs.join(), /^the command pay has added or deleted an entry of another key/);
 });
 
 test('the heap of timers agrees with a sorted list', () => {

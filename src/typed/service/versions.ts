@@ -64,3 +64,14 @@ export function otherKind(kind: 'with' | 'without'): Error {
     { code: 'APPLY_FAILED', details: { version: 1 } },
   );
 }
+
+/**
+ * The error for a command that its caller's definition of this version had. Passing over it would
+ * rewrite history, or part this replica from those that have the command.
+ */
+export function editedVersion({ number }: Version, command: string): Error {
+  return new FreeKommanderError(
+    `the log has the command ${JSON.stringify(command.slice(0, 64))} of version ${number}, which this node's definition of that version lacks; restart the node with a definition that has it, and add, rename or remove commands only in a new version. Nothing is lost`,
+    { code: 'APPLY_FAILED' },
+  );
+}

@@ -70,11 +70,15 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   });
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => {
-    closing ??= closeThread({ thread, view }, options).finally(() => {
-      observation.close();
-      for (const restore of restorations) restore();
-      return closeStores(settings.storeHome);
-    });
+    closing ??= (async () => {
+      try {
+        await closeThread({ thread, view }, options);
+      } finally {
+        observation.close();
+        for (const restore of restorations) restore();
+        await closeStores(settings.storeHome);
+      }
+    })();
     return closing;
   };
   return nodeProxy({ settings, thread, view, machines, events, telemetry, close });

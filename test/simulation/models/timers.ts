@@ -59,7 +59,7 @@ const inSqlite: Keeping<Database> = {
   },
   get(db, key) {
     const row = db.get<{ json: string }>('SELECT json FROM notes WHERE key = ?', key);
-    return row && JSON.parse(row.json);
+    return row && (JSON.parse(row.json) as Notes);
   },
   set: (db, key, notes) => db.run('REPLACE INTO notes VALUES (?, ?)', key, JSON.stringify(notes)),
 };

@@ -25,9 +25,9 @@ export function lackedVersion(error: unknown): number | undefined {
   return isKommanderError(error, 'APPLY_FAILED') ? error.details.version : undefined;
 }
 
-/** A machine that stops its replica on purpose says what to do. */
+/** A machine that stops its replica on purpose, or whose definition is wrong, says what to do. */
 export function adviceFor(cause: unknown): string {
-  return isKommanderError(cause, 'APPLY_FAILED')
+  return isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'INVALID_OPTION')
     ? cause.message
     : 'fix the state machine, then restart the node';
 }

@@ -7,8 +7,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { storeFileName } from '../../../typed/instance.ts';
 
 export async function removeStoreFiles(directory: string, partitionId: PartitionId): Promise<void> {
-  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ENOENT') throw error;
+  const names = await readdir(directory).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     return [];
   });
   const prefix = storeFileName(partitionId);

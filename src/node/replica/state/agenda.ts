@@ -4,9 +4,8 @@
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Partition } from './partition.ts';
 
-export interface Agendas {
+export interface Agendas<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
   readonly changed: Set<Partition>;
   /** The last agenda of each led partition that has timers. */
@@ -26,7 +25,7 @@ export interface Agendas {
   readonly surveys: Map<PartitionId, Promise<unknown>>;
 }
 
-export function newAgendas(): Agendas {
+export function newAgendas<Partition>(): Agendas<Partition> {
   return {
     changed: new Set(),
     pending: new Map(),

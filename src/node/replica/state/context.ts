@@ -87,7 +87,7 @@ export interface Replicas extends Shared {
   readonly checkpoints: CheckpointSchedule;
   readonly ranges: NodeRanges<Partition>;
   readonly ledgerWork: LedgerWork;
-  readonly agendas: Agendas;
+  readonly agendas: Agendas<Partition>;
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
   readonly memory: MemoryWatch;

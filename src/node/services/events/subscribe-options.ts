@@ -14,7 +14,7 @@ import type { SubscribeOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { type Cursor, emptyCursor, parseCursor } from './cursor.ts';
 
-export const defaultTimeoutMs = 60_000;
+const defaultTimeoutMs = 60_000;
 const defaultLeaseMs = 30_000;
 
 export interface SubscriptionSettings {

@@ -2,6 +2,7 @@
 // or, without one, to the leader.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import { asError } from '../../../base/thrown.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { retry, whenMisrouted, whenMoved } from '../../peers/index.ts';
@@ -100,7 +101,7 @@ function replicate(services: Services, hash: number, given: WriteArguments): Pro
     return writePlain(services, write, hash, probe);
   } catch (error) {
     probe.fail(error);
-    return Promise.reject(error);
+    return Promise.reject(asError(error));
   }
 }
 

@@ -88,7 +88,7 @@ function newHandle(access: ServiceAccess): object {
     method.name,
     (given: unknown, options?: ReadOptions) => read(method, given, options),
   ]);
-  return Object.freeze(Object.fromEntries([...commands, ...queries]));
+  return Object.freeze(Object.fromEntries([...commands, ...queries]) as object);
 }
 
 const retried: WriteOptions = { retry: true };
