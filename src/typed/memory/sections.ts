@@ -86,7 +86,7 @@ class Source {
 
   constructor(data: SnapshotData) {
     this.restBytes = data.byteLength;
-    this.#pieces = data[Symbol.asyncIterator]();
+    this.#pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   }
 
   async *take(byteLength: number): AsyncIterable<Uint8Array> {
