@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import {
+  defineMachine,
   type NodeOptions,
   openNode,
   restoreBackup,
@@ -235,4 +236,32 @@ test('a node in a worker thread keeps results, splits, and makes a backup that r
   await using node = await openNode({ ...options, data: restored });
   assert.deepEqual(await node.service(shows).book(...booking), { free: 98 });
   assert.equal(await node.service(shows).count(), names.length + 1);
+});
+
+test('a new replica without the old code gets no snapshot from before the switch', async () => {
+  await using cluster = nodeCluster({
+    nodes: 4,
+    firstMembers: 3,
+    settings: { trailingEntries: 6 },
+  });
+  const directory = mkdtempSync(join(root, 'cluster-'));
+  const optionsOf = (nodeId: string, stateMachine: NodeOptions['stateMachine'] & object) => ({
+    stateDirectory: join(directory, nodeId),
+    stateMachine,
+  });
+  const definition = { ...pricedShows.definition, previous: undefined, migrate: undefined };
+  const alone = defineMachine(definition as never) as never as typeof pricedShows;
+  for (const nodeId of ['a', 'b']) await cluster.open(nodeId, optionsOf(nodeId, pricedShows));
+  await cluster.open('c', optionsOf('c', shows));
+  await cluster.makeLeader('a');
+  // The log must be compacted, but not beyond the snapshot that the backup takes.
+  for (const show of names) await cluster.drive(cluster.node('c').service(shows).open(show));
+  await cluster.drive(saveBackup(cluster.node('a').backup(), join(directory, 'backup')));
+  await cluster.restart('c', optionsOf('c', pricedShows));
+  await cluster.run(1_000);
+  const joining = { ...optionsOf('d', alone), join: [cluster.seat('a').endpoint] };
+  const joined = await cluster.open('d', joining);
+  await cluster.run(1_000);
+  const { stopped, machineVersion } = joined.status().partitions[1] ?? {};
+  assert.deepEqual([stopped, machineVersion], [undefined, 2]);
 });

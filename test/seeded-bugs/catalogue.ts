@@ -89,7 +89,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'previous-term-not-compared',
     says: 'An append is taken when there is an entry before it, whatever its term.',
     profile: 'quick',
-    seed: 12,
+    seed: 21,
     places: [
       {
         function: 'matches',
@@ -394,7 +394,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 30,
+    seed: 12,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -474,7 +474,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'borrowed-base-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
-    seed: 6,
+    seed: 3,
     places: [{ function: 'isNeededBySplit', change: { returns: 'false' } }],
   },
   {
@@ -516,7 +516,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'merge-takes-nothing',
     says: 'The target of a merge does not take the state of its source.',
     profile: 'ranges',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'takeSource', change: { returns: 'undefined' } }],
   },
   {

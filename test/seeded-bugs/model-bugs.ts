@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 2,
+    seed: 3,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -136,7 +136,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader appends a second decision while the first is not applied yet.',
     profile: 'quick',
     model: 'tickets',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 3 } }],
   },
   {
@@ -184,7 +184,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Both halves of a split keep every open ticket.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 2,
+    seed: 5,
     places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always', at: 3 } }],
   },
   {
@@ -289,7 +289,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Replicas measure a lease by their wall clocks.',
     profile: 'pauses',
     model: 'lock',
-    seed: 30,
+    seed: 12,
     places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
   },
   {
@@ -340,7 +340,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    seed: 4,
     places: [{ function: 'compareAtCheckpoint', change: { returns: 'undefined' } }],
   },
   {
@@ -378,7 +378,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 4,
+    seed: 3,
     places: [{ function: 'replaceState', beside: 'storeCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -387,7 +387,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 2,
+    seed: 36,
     places: [
       { function: 'writeCheckpoint', beside: 'copyState', change: { returns: 'undefined' } },
     ],
@@ -415,7 +415,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal goes on for ever if the notice of its end is lost.',
     profile: 'quick',
     model: 'memory',
-    seed: 4,
+    seed: 5,
     places: [{ function: 'tickMemory', change: { without: 'delete' } }],
   },
   {
@@ -524,7 +524,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The time of a node follows every jump of its wall clock, and its timestamps never come back.',
     profile: 'everything',
     model: 'everything',
-    seed: 8,
+    seed: 9,
     places: [
       { function: 'significant', beside: 'steadyClock', change: { returns: '0' } },
       { function: 'stepTime', change: { returns: 'undefined' } },

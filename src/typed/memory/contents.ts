@@ -10,7 +10,7 @@ import { migrateTimers } from '../service/timer-migration.ts';
 import { type Version, type Versions, versionAt, versionsBetween } from '../service/versions.ts';
 import { JournalList } from './journal-list.ts';
 import { mapsOf, rangesOf } from './keyed.ts';
-import { TimerHeap } from './timer-heap.ts';
+import { isBefore, TimerHeap } from './timer-heap.ts';
 
 export interface Contents {
   state: object;
@@ -94,10 +94,13 @@ export function merged(
   const [first = target, second] = used;
   if (second !== undefined)
     rangesAt(versions, first).merge(first.state, second.state, merge.sourceIndex);
-  for (const timer of source.timers.heap) target.timers.set(timer);
+  // The heap is part of the digest, so a merge that is repeated must give the same one.
+  const timers = new TimerHeap();
+  const all = target.timers.heap.concat(source.timers.heap);
+  for (const timer of all.sort((one, other) => (isBefore(one, other) ? -1 : 1))) timers.set(timer);
   const records = target.journal.records.concat(source.journal.records);
   records.sort((one, other) => one.position - other.position);
-  return { state: first.state, header, timers: target.timers, journal: new JournalList(records) };
+  return { state: first.state, header, timers, journal: new JournalList(records) };
 }
 
 /** The snapshot of a plain version has no header, so no replica may remember one. */

@@ -109,6 +109,7 @@ export class MemoryStore implements ServiceStore {
         restoreRange: async (range, data, sourceIndex = 0) => {
           // The node also calls this method to empty a replica, which a snapshot will fill again.
           const isEmptying = data === undefined && range.endHash - range.fromHash >= 2 ** 32;
+          if (isEmptying && !oldest.isPlain) return this.#replace(contentsOf(initialState(newest)));
           if (isEmptying && !rangesOf(versionOf(versions, this.header).definition)) return;
           const other = data && (await this.#read(data, 'partIn'));
           const rest = partOf(versions, this.#contents, { range, isRest: true });

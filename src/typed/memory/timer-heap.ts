@@ -82,7 +82,7 @@ function slotOf(key: string, id: string): string {
   return `${key.length}:${key}${id}`;
 }
 
-function isBefore(one: Timer, other: Timer): boolean {
+export function isBefore(one: Timer, other: Timer): boolean {
   if (one.dueMs !== other.dueMs) return one.dueMs < other.dueMs;
   return one.key === other.key ? one.id < other.id : one.key < other.key;
 }

@@ -177,7 +177,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         run.check(answer.value === 1 || share() >= 0.3, 'A hold keeps the version', what);
       },
       async finish(processes) {
-        const latest = Math.min(...processes.map(({ node }) => buildOf(node.nodeId).version));
+        const deployed = processes.map(({ node }) => buildOf(node.nodeId));
+        const latest = Math.min(...deployed.map((each) => each.heldVersion ?? each.version));
         const process = oneOf(run.random, processes);
         const { counts } = process.node.service(buildOf(process.node.nodeId).service);
         const endMs = run.nowMs() + patienceMs;

@@ -17,7 +17,7 @@ import { openOwnStore } from '../ranges/adding.ts';
 import { isCrowded, registerPartition } from '../replicas.ts';
 import { seeksLongerLog } from '../snapshots/longer-logs.ts';
 import { wantSnapshot } from '../snapshots/snapshots.ts';
-import { baseDescriptor } from '../snapshots/stored.ts';
+import { baseDescriptor, forgetLatest } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { LogPages, type PageSource } from '../state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from '../state/partition.ts';
@@ -135,6 +135,11 @@ class StoredLog implements LogStorage, PageSource {
     if (partition === undefined || seeksLongerLog(this.#replicas, partition)) return undefined;
     const beginning = beginningOf(this.#replicas, partition);
     if (beginning !== undefined) return beginning;
+    // Beside a machine's own store, no checkpoint replaces a snapshot from before a switch, and its
+    // receiver may no longer have the code for it.
+    const isOld =
+      (partition.snapshots.latest?.index ?? Infinity) < (partition.versioning?.switchIndex ?? 0);
+    if (isOld && partition.machine?.appliedIndex !== undefined) forgetLatest(partition);
     if (partition.snapshots.latest === undefined) wantSnapshot(this.#replicas, partition, 'peer');
     return partition.snapshots.latest;
   }
