@@ -58,11 +58,13 @@ export function build() {
   compile();
 }
 
+/** The projects of the compiler that lead to all of the package. */
+export const packageProjects = ['src/server', 'src/dashboard', 'src/sqlite', 'src/testing'];
+
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {
   removeOrphans();
-  const projects = ['src/server', 'src/dashboard', 'src/sqlite', 'src/testing'];
-  quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...projects]);
+  quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...packageProjects]);
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
 }

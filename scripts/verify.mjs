@@ -2,13 +2,15 @@
 // run, so that one look shows everything.
 
 import process from 'node:process';
-import { install, note, succeeds, tool } from './bootstrap.mjs';
+import { install, note, packageProjects, succeeds, tool } from './bootstrap.mjs';
 
 install();
 
 /** @type {[string, readonly string[]][]} */
 const steps = [
-  ['types and borders', [tool('typescript', 'tsc'), '-b']],
+  // The examples import the built package, so it must be there before they are checked.
+  ['types and borders', [tool('typescript', 'tsc'), '-b', ...packageProjects]],
+  ['types of tests and scripts', [tool('typescript', 'tsc'), '-b']],
   ['format and lint', [tool('@biomejs/biome', 'biome'), 'check', '--error-on-warnings']],
   [
     'promises and types in use',

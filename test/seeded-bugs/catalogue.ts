@@ -300,7 +300,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 23,
+    seed: 42,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
