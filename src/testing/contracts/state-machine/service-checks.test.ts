@@ -86,16 +86,21 @@ test('a command of a keyed service that changes the entry of another key is foun
     initial: () => ({ accounts: new Map<string, number>() }),
     keyed: true,
     commands: {
-      pay: command(byFrom, ({ accounts }, { to }) => void accounts.set(to, 1)),
+      pay: command(
+        byFrom,
+        ({ accounts }, { to }) => void accounts.set(to, (accounts.get(to) ?? 0) + 1),
+      ),
       close: command(byFrom, ({ accounts }, { to }) => accounts.delete(to)),
     },
   });
   const own = { name: 'pay', input: { from: 'a', to: 'a' } } as const;
   await checkMachine(machine, { commands: [own] });
-  for (const name of ['pay', 'close'] as const) {
-    const input = { from: 'b', to: name === 'pay' ? 'c' : 'a' };
-    await assert.rejects(checkMachine(machine, { commands: [own, { name, input }] }), {
-      message: new RegExp(`"${name}" has the key "b", but changes the entry "${input.to}"`),
-    });
+  for (const [name, to, message] of [
+    ['pay', 'a', /"pay" has the key "b", but changes the entry "a"/],
+    ['pay', 'c', /the command pay has added or deleted an entry of another key/],
+    ['close', 'a', /the command close has added or deleted an entry of another key/],
+  ] as const) {
+    const commands = [own, { name, input: { from: 'b', to } }];
+    await assert.rejects(checkMachine(machine, { commands }), { message });
   }
 });
