@@ -2,7 +2,7 @@
 // longer than most test files do: those of one folder load about the same, and share it. Plain
 // JavaScript for Node 20, like all that `npm test` needs first.
 
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { root } from './bootstrap.mjs';
@@ -12,6 +12,8 @@ import { root } from './bootstrap.mjs';
  * measure their own.
  */
 const sharingFolders = ['src', 'test/cli', 'test/node', 'test/paper'];
+/** A shared process may end its run while such a file still waits, and then lose its tests. */
+const topLevelAwait = /^(?:await |const [^=\n]+= await )/m;
 /** More would leave a processor without work at the end of a run. */
 const filesPerProcess = 10;
 
@@ -29,7 +31,8 @@ export function testProcesses() {
   );
   files.sort();
   const isSharing = (/** @type {string} */ file) =>
-    sharingFolders.some((folder) => file.startsWith(`${folder}/`));
+    sharingFolders.some((folder) => file.startsWith(`${folder}/`)) &&
+    !topLevelAwait.test(readFileSync(path.join(root, file), 'utf8'));
   return [...sharedProcesses(files.filter(isSharing)), ...files.filter((file) => !isSharing(file))];
 }
 
