@@ -2,19 +2,10 @@
 // the package as users do, from a packed file, with its optional packages and without, and from
 // Git. There the README's example runs on the oldest version of Node.js that `engines` admits and
 // on the newest of each line since, and a larger program with each toolchain. `guides` runs the
-// examples that need Fastify, Vitest or Jest. Node.js and the toolchains are packages too, and stay
-// in `.kommander/`.
+// examples that need Fastify, Vitest or Jest.
 
 import { spawnSync } from 'node:child_process';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -23,12 +14,12 @@ import { guidePackages, guideProblems } from '../test/support/guide-tools.ts';
 import { readmeOutput, readmeProgram } from '../test/support/packed-package.ts';
 import { root } from '../test/support/pages.ts';
 import { problemsWith, toolchains, toolVersions } from '../test/support/toolchains.ts';
+import { installedCommand, quiet } from './installed-command.ts';
 
 /**
  * What an installation from Git may download: packed files, and the registry's lists of versions.
  */
 const downloadBytesMax = 100_000_000;
-const quiet = ['--no-audit', '--no-fund', '--loglevel=error'];
 
 const given = process.argv.slice(2);
 const chosen =
@@ -98,19 +89,6 @@ async function tryGit(): Promise<void> {
 function report(what: string, problem: string | undefined): void {
   console.log(problem === undefined ? `ok    ${what}` : `FAILS ${what}\n${problem}`);
   if (problem !== undefined) process.exitCode = 1;
-}
-
-/** The command of a package of the same name, installed when it is missing. */
-function installedCommand(name: string, version: string): string {
-  const place = path.join(root, '.kommander', name, version);
-  const command = path.join(place, 'node_modules/.bin', name);
-  if (existsSync(command)) return command;
-  mkdirSync(place, { recursive: true });
-  // A script of the package puts the program for this machine in its place.
-  const manifest = { private: true, allowScripts: { [name]: true } };
-  writeFileSync(path.join(place, 'package.json'), JSON.stringify(manifest));
-  run('npm', ['install', '--ignore-scripts=false', ...quiet, `${name}@${version}`], place);
-  return command;
 }
 
 function run(command: string, parameters: readonly string[], cwd: string): string {

@@ -1,23 +1,29 @@
-// Which test files run in one process. Each process loads the sources that it tests, which takes
-// longer than most test files do: those of one folder load about the same, and share it, along with
-// the code that V8 has optimised. Plain JavaScript for Node 20, like all that `npm test` needs
-// first.
+// Which test files a run has, and which of them run in one process. Each process loads the sources
+// that it tests, which takes longer than most test files do: those of one folder load about the
+// same, and share it, along with the code that V8 has optimised. Plain JavaScript for Node 20, like
+// all that `npm test` needs first.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { root } from './bootstrap.mjs';
 
-/** Folders whose test files leave nothing behind in their process. */
+/** In the name of a test or suite that `npm test` leaves to `npm run test:all`. */
+export const slowMark = /\(slow\)/;
+/** In the head comment of a file that it leaves out as a whole. */
+const slowFileMark = /^\/\/ Slow: /m;
+
+/** Folders whose test files leave nothing behind in their process. Those that take long are first. */
 const sharingFolders = [
-  'src',
-  'test/cli',
-  'test/hazards',
   'test/node',
-  'test/paper',
-  'test/server',
   'test/simulation',
+  'src',
+  'test/server',
   'test/wal-tools',
+  'test/cli',
+  'test/fuzz',
+  'test/hazards',
+  'test/paper',
 ];
 /** What makes a file of those folders run alone. */
 const reasonsToRunAlone = [
@@ -29,32 +35,61 @@ const reasonsToRunAlone = [
   /\/node-process\.ts'/,
 ];
 /** More would leave a processor without work at the end of a run. */
-const filesPerProcess = 20;
+const filesPerProcess = 40;
 
 /**
- * All test files, from the project's root: those that have a process for themselves, and one file
- * for each process that others share, which imports them.
+ * All test files, from the project's root.
  *
  * @returns {readonly string[]}
  */
-export function testProcesses() {
-  const files = ['src', 'test'].flatMap((folder) =>
-    readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' })
-      .filter((name) => name.endsWith('.test.ts'))
-      .map((name) => path.posix.join(folder, ...name.split(path.sep))),
-  );
-  files.sort();
+export function testFiles() {
+  return ['src', 'test']
+    .flatMap((folder) =>
+      readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' })
+        .filter((name) => name.endsWith('.test.ts'))
+        .map((name) => path.posix.join(folder, ...name.split(path.sep))),
+    )
+    .sort();
+}
+
+/** @param {string} file */
+export function isSlowFile(file) {
+  return slowFileMark.test(sourceOf(file));
+}
+
+/** @param {string} file */
+export function hasSlowTests(file) {
+  return slowMark.test(sourceOf(file));
+}
+
+/**
+ * What the runner starts: the files that have a process for themselves, and one file for each
+ * process that others share, which imports them.
+ *
+ * @param {readonly string[]} files
+ * @param {string} runName keeps these files apart from those of another run at the same time
+ * @returns {readonly string[]}
+ */
+export function testProcesses(files, runName) {
   const groups = sharingFolders.flatMap((folder) =>
     groupsOf(files.filter((file) => file.startsWith(`${folder}/`) && !runsAlone(file))),
   );
   const sharing = new Set(groups.flat());
-  return [...groups.map(writeImporter), ...files.filter((file) => !sharing.has(file))];
+  const importers = groups.map((group, at) =>
+    writeImporter(`${runName}-${String(at + 1).padStart(2, '0')}`, group),
+  );
+  return [...importers, ...files.filter((file) => !sharing.has(file))];
+}
+
+/** @param {string} file */
+function sourceOf(file) {
+  return readFileSync(path.join(root, file), 'utf8');
 }
 
 /** @param {string} file */
 function runsAlone(file) {
-  const source = readFileSync(path.join(root, file), 'utf8');
-  return reasonsToRunAlone.some((reason) => reason.test(source));
+  const source = sourceOf(file);
+  return slowFileMark.test(source) || reasonsToRunAlone.some((reason) => reason.test(source));
 }
 
 /**
@@ -69,16 +104,16 @@ function groupsOf(files) {
 }
 
 /**
+ * @param {string} name
  * @param {readonly string[]} group
- * @param {number} at
  */
-function writeImporter(group, at) {
+function writeImporter(name, group) {
   const folder = '.kommander/test-processes';
   mkdirSync(path.join(root, folder), { recursive: true });
   const imports = group.map(
     (file) => `import ${JSON.stringify(pathToFileURL(path.join(root, file)).href)};\n`,
   );
-  const name = `${folder}/${String(at + 1).padStart(2, '0')}.mjs`;
-  writeFileSync(path.join(root, name), imports.join(''));
-  return name;
+  const file = `${folder}/${name}.mjs`;
+  writeFileSync(path.join(root, file), imports.join(''));
+  return file;
 }

@@ -9,7 +9,7 @@ import process from 'node:process';
 
 /** @typedef {import('node:child_process').ChildProcess} ChildProcess */
 
-/** Milliseconds in which a process has to begin its next test, or end. Set by `test.mjs`. */
+/** Milliseconds in which a process has to begin its next test, or end. Set by `test-runner.mjs`. */
 const hangMs = Number(process.env.TEST_HANG_MS);
 
 export function globalSetup() {

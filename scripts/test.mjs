@@ -1,30 +1,17 @@
 // `npm test [-- file or pattern …] [-- --test-option …]`: installs and builds if needed, then runs
-// Node's test runner, whose own closing lines are the last ones. `npm run soak` is the same at full
-// size (`test/support/test-size.ts`), from a new seed each time.
+// Node's test runner, whose own closing lines are the last ones. It leaves out the slow tests,
+// unless files or names are asked for. `npm run soak` runs all tests at full size
+// (`test/support/test-size.ts`), from a new seed each time.
 
-import { availableParallelism } from 'node:os';
-import path from 'node:path';
 import process from 'node:process';
-import { become, build, note, root } from './bootstrap.mjs';
-import { testProcesses } from './test-processes.mjs';
-
-/** One more than processors: many tests wait for real time-outs, disks and processes. */
-const testFilesAtOnce = availableParallelism() + 1;
+import { become, build, note } from './bootstrap.mjs';
+import { isSlowFile, slowMark, testFiles, testProcesses } from './test-processes.mjs';
+import { prepareRunner, watchdogOption } from './test-runner.mjs';
 
 const isSoak = process.argv[2] === 'soak';
 const args = process.argv.slice(isSoak ? 3 : 2);
 const options = args.filter((arg) => arg.startsWith('--'));
 const patterns = args.filter((arg) => !arg.startsWith('--'));
-
-// Every test file and every node of a test is a process that loads the same sources: compiled once,
-// each starts in half the time.
-process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');
-
-/** Milliseconds for one test. */
-const timeoutMs = isSoak ? 7_200_000 : 120_000;
-// Room for a test that times out, and for its clean-up. No prefix: servers refuse unknown
-// KOMMANDER_ variables.
-process.env.TEST_HANG_MS ??= String(timeoutMs + 180_000);
 
 if (isSoak) {
   process.env.KOMMANDER_TEST_SIZE = 'full';
@@ -37,14 +24,16 @@ if (isSoak) {
 
 build();
 become([
-  '--test',
-  '--import=./test/support/plain-imports.ts',
-  '--import=./test/support/property-seed.ts',
-  '--import=./test/support/untracked-promises.ts',
-  '--test-global-setup=./scripts/test-watchdog.mjs',
-  '--test-reporter=spec',
-  `--test-timeout=${timeoutMs}`,
-  `--test-concurrency=${testFilesAtOnce}`,
+  ...prepareRunner(isSoak ? 7_200_000 : undefined),
+  watchdogOption,
   ...options,
-  ...(patterns.length > 0 ? patterns : testProcesses()),
+  ...selection(),
 ]);
+
+function selection() {
+  if (patterns.length > 0) return patterns;
+  if (isSoak || options.some((option) => option.startsWith('--test-name-pattern')))
+    return testProcesses(testFiles(), 'all');
+  const files = testFiles().filter((file) => !isSlowFile(file));
+  return [`--test-skip-pattern=${slowMark.source}`, ...testProcesses(files, 'quick')];
+}

@@ -1,5 +1,6 @@
 // The booking example on three processes, through a killed leader, a split and the deployment of
 // its second version. It uses the built package: `npm test` builds first.
+// Slow: it starts and restarts three processes.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';

@@ -91,7 +91,7 @@ function queryFor(key: string): Buffer {
 }
 
 test(
-  'a client made from the .proto writes through one node and reads on all',
+  'a client made from the .proto writes through one node and reads on all (slow)',
   waiting,
   async () => {
     await using cluster = await openCluster(['a', 'b', 'c']);
@@ -229,7 +229,7 @@ test('what a machine makes of a call is told as it is', waiting, async () => {
 });
 
 test(
-  'a client whose write is under way when the node closes hears that it may stand',
+  'a client whose write is under way when the node closes hears that it may stand (slow)',
   waiting,
   async () => {
     const begun = Promise.withResolvers<void>();
@@ -338,7 +338,7 @@ function examplesOf(page: string): { readonly command: string; readonly output: 
   );
 }
 
-test('the examples of the gRPC page run as they stand, with reflection and without', {
+test('the examples of the gRPC page run as they stand, with reflection and without (slow)', {
   ...waiting,
   skip: skipWithout('bash', 'curl'),
 }, async () => {

@@ -1,5 +1,6 @@
 // `kommander/client` with real servers: in Node.js while answers are lost and the leader is killed,
 // and in a browser. The browser loads the built package: `npm test` builds first.
+// Slow: it waits for real time-outs, and starts a browser.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

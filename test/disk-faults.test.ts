@@ -1,4 +1,5 @@
 // Server processes on disks that are full, that fail and that are slow, with every durable engine.
+// Slow: it mounts file systems, and traces clusters of processes.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,6 +1,7 @@
 // Commands of the documentation are executed: the
 // ```sh run fences of a guide are one session of a shell, and the ```text output behind one of them
 // is what it prints, … for anything. Like the README's test, it runs the built package.
+// Slow: each guide starts clusters of processes.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';

@@ -4,6 +4,7 @@
 // page; any other fence is one of its own, which may presume what its page has introduced in words.
 // Which of them run, and what they print, is the matter of docs-programs.test.ts. It uses the built
 // package: `npm test` builds first.
+// Slow: it runs the compiler.
 
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';

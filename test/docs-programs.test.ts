@@ -62,7 +62,7 @@ test('every example of the guides is run', () => {
 
 for (const guide of pages) {
   for (const [at, program] of programsOf(fencesOf(read(guide))).entries()) {
-    test(`program ${at + 1} of ${guide} runs, and prints what the page says`, async (t) => {
+    test(`program ${at + 1} of ${guide} runs, and prints what the page says (slow)`, async (t) => {
       await inDirectory(async (directory) => {
         let { text } = program;
         // One server stands for the cluster that the page's reader has started.

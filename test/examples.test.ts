@@ -1,4 +1,5 @@
 // The examples run and print what they should. They use the built package: `npm test` builds first.
+// Slow: each example is a process, and one runs the simulator.
 
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';

@@ -1,6 +1,7 @@
 // One node, and clients that others have written: curl, buf, grpc-js and connect-node, each in
 // cleartext, over TLS and over mutual TLS at an IPv6 address, with HTTP/1.1 and HTTP/2 as far as
 // they speak it. All of them ask who the members are.
+// Slow: each client is a process.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -1,6 +1,7 @@
 // A cluster goes on committing while a process attacks the ports of all its nodes in every way that
 // it knows, throws out every attacker, and holds no more memory afterwards. `HOSTILE_ROUNDS=100`
 // makes it long.
+// Slow: it puts load on a cluster of processes.
 
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';

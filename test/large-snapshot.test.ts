@@ -1,5 +1,6 @@
 // Real processes, real disks, a real network: a state that is much larger than the memory of the
 // processes that store it, send it, receive it and restore it.
+// Slow: it sends a large state between processes.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';

@@ -1,5 +1,6 @@
 // Nodes on machines of their own, without a default route: they find each other by multicast over
 // IPv4 and IPv6, form their cluster, and lose and find whoever was unplugged.
+// Slow: it starts processes on networks of their own.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';

@@ -1,5 +1,6 @@
 // Peers on real networks: their names lead to several addresses, or to others than before; and when
 // they go away, nodes hear of it at once, or as soon as silence can be told from patience.
+// Slow: it waits for real time-outs of networks.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';

@@ -2,6 +2,7 @@
 // that the README's example runs as it stands there, with the optional packages and without, and
 // that every kind of program finds the code and its types. `npm run test:package` does the long
 // version: npm, Git and newer versions of Node.js.
+// Slow: it packs the package, and runs the compiler.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -62,7 +62,7 @@ test('what the recorded session had no occasion for is written with the bytes of
   );
 });
 
-test('a node takes the place of one of version 1, and its peers notice nothing', async () => {
+test('a node takes the place of one of version 1, and its peers notice nothing (slow)', async () => {
   const { end, sent, stats, greetings, observed } = await replaySession(session, 'c');
   assert.deepEqual(end, session.flatMap((step) => ('end' in step ? step.end : []))[0]);
   assert.deepEqual(
@@ -121,7 +121,7 @@ function conversations(): {
 
 const members = ['a', 'b', 'c'];
 
-test('a cluster is upgraded node by node, and each two speak the newest version that both know', {
+test('a cluster is upgraded node by node, and each two speak the newest version that both know (slow)', {
   timeout: 60_000,
 }, async (t) => {
   const { found, tell } = conversations();

@@ -11,7 +11,7 @@ import { readSources, seeded } from './seeded-bugs/places.ts';
 
 const sources = readSources(path.dirname(import.meta.dirname));
 
-test('every seeded bug changes the sources and leaves a program that parses', () => {
+test('every seeded bug changes the sources and leaves a program that parses (slow)', () => {
   for (const bug of seededBugs) {
     const files = seeded(bug, sources);
     assert.ok(files.size > 0, bug.id);

@@ -1,5 +1,6 @@
 // With a real heap: a node refuses writes instead of aborting, starts again when it is full, and
 // says what a smaller heap lacks.
+// Slow: it fills the heaps of processes.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -1,5 +1,6 @@
 // What loaders and bundlers do to the package, done here by hooks: a second copy of it, and one
 // without `import.meta`. `npm run test:package` tries the real tools.
+// Slow: it packs the package.
 
 import assert from 'node:assert/strict';
 import { globSync, readdirSync } from 'node:fs';

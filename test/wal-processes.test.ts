@@ -1,6 +1,7 @@
 // Real processes, the same for every durable engine: a writer is killed with SIGKILL at a random
 // moment, again and again on one directory, and what it had acknowledged must be there, whole and
 // in order; a store that one process has open is locked for others.
+// Slow: it starts and kills processes.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -56,7 +56,7 @@ async function startConsul(token?: string): Promise<ConsulBackend> {
   };
 }
 
-registryRules('consul', false, () => startConsul());
+registryRules('consul (slow)', false, () => startConsul());
 
 const limits = { timeout: 60_000 };
 

@@ -56,7 +56,7 @@ test('nodes that an application adds are not the first members', () => {
   assert.equal(dynamicDiscovery({ a: a.endpoint }).fixedNodes, undefined);
 });
 
-test('a malformed node, an endpoint of another node, and more than 1,024 nodes are refused', () => {
+test('a malformed node, an endpoint of another node, and more than 1,024 nodes are refused (slow)', () => {
   const discovery = dynamicDiscovery({ a: 'Node-A.example:8001' });
   const add = (nodeId: unknown, endpoint: unknown) =>
     refusalOf(() => discovery.add({ nodeId, endpoint } as typeof a));

@@ -94,7 +94,7 @@ async function startEtcd(): Promise<EtcdBackend> {
   };
 }
 
-registryRules('etcd', skip, startEtcd);
+registryRules('etcd (slow)', skip, startEtcd);
 
 test('etcd: a lease that was revoked is replaced by another one', {
   skip,
@@ -175,7 +175,7 @@ test('etcd: of several members the next one is asked when one fails', {
   await until(async () => (await etcd.entries()).a === endpointOf('a'));
 });
 
-test('etcd: a user named in the URL is authenticated, again when the token is refused', {
+test('etcd: a user named in the URL is authenticated, again when the token is refused (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

@@ -78,7 +78,7 @@ async function startRedis(how = redisCommand): Promise<RedisBackend> {
   };
 }
 
-registryRules('redis', skip, () => startRedis());
+registryRules('redis (slow)', skip, () => startRedis());
 
 test('redis: keys of other types, and what is no text, are left out', {
   skip,
@@ -251,7 +251,7 @@ async function meet(server: RedisBackend, other: RedisBackend): Promise<void> {
   });
 }
 
-test('redis: in a cluster the keys are written where they belong, also when they move', {
+test('redis: in a cluster the keys are written where they belong, also when they move (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

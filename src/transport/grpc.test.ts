@@ -205,7 +205,9 @@ async function openProxy(target: string) {
       from.on('data', (chunk) => {
         if (!isSilent) to.write(chunk);
       });
-      from.on('close', () => to.destroy());
+      from.on('close', () => {
+        if (!isSilent) to.destroy();
+      });
     }
   });
   proxy.listen(0, '127.0.0.1');

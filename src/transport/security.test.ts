@@ -224,7 +224,7 @@ function watchedClock() {
 }
 
 rule(
-  'a secret is changed without a gap: no frame is lost, and no node becomes unreachable',
+  'a secret is changed without a gap: no frame is lost, and no node becomes unreachable (slow)',
   async ({ secured, ...bench }, t) => {
     const ofA = secretFileFor(t, firstSecret, secondSecret);
     const ofB = secretFileFor(t, firstSecret, secondSecret);

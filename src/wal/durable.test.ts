@@ -22,7 +22,7 @@ async function folder(t: TestContext): Promise<string> {
 }
 
 walContract(
-  { test },
+  { test: (name, body) => test(`${name} (slow)`, body) },
   async () => {
     const path = await newDirectory();
     return {

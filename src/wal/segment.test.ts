@@ -117,7 +117,7 @@ function copied(files: SimulatedFiles): SimulatedFiles {
 }
 
 describe('damage in segments', () => {
-  test('every flipped bit is found, except in padding', async () => {
+  test('every flipped bit is found, except in padding (slow)', async () => {
     const { files, models } = await written({ batchCount: 12, payloadBytesMax: 24 });
     const model = must(models.at(-1), 'there is one');
     const bytes = must(files.contents().get('0000000001.segment'), 'there is a segment');

@@ -27,8 +27,9 @@ import { databaseName } from './sqlite/store.ts';
 import { sqliteWal } from './sqlite.ts';
 
 const enginePath = JSON.stringify(fileURLToPath(new URL('sqlite.ts', import.meta.url)));
+// Each opening of a store starts a thread.
 walContract(
-  { test },
+  { test: (name, body) => test(`${name} (slow)`, body) },
   async () => {
     const path = await newDirectory();
     return {

@@ -1,4 +1,5 @@
 // The cheapest accident, without a browser. `npm run accidents` plays all of them.
+// Slow: its servers are processes.
 
 import { test } from 'node:test';
 import { onlyInSoak } from '../support/test-size.ts';

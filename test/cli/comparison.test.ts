@@ -18,7 +18,7 @@ const equal: ComparisonJson = {
   ...{ agreedIndex: null, path: null, skipped: [] },
 };
 
-test('verify names the replica that differs, and only a confirmed rebuild overwrites it', async (t) => {
+test('verify names the replica that differs, and only a confirmed rebuild overwrites it (slow)', async (t) => {
   await using servers = new ServersInProcess();
   const ports = await freePorts(3);
   const members = ports.map((port, at) => `${'abc'[at]}=127.0.0.1:${port}`).join();

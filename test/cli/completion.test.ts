@@ -56,7 +56,7 @@ const sessions = {
 
 for (const [shell, [program, parameters, input]] of Object.entries(sessions)) {
   const missing = [shell, program].find((name) => spawnSync(name, ['--version']).status !== 0);
-  test(`${shell} completes commands, options, values, files and profiles`, {
+  test(`${shell} completes commands, options, values, files and profiles (slow)`, {
     skip: missing !== undefined && `needs ${missing}`,
   }, async (t) => {
     const cwd = newFolder(t);

@@ -99,7 +99,7 @@ const elsewhere: Readonly<Record<string, string>> = {
   'lease revoke': 'server/live-services.test.ts',
 };
 
-test('every command prints only JSON, and an error only on standard error', async (t) => {
+test('every command prints only JSON, and an error only on standard error (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 2 });
   const folder = newFolder(t);
   await fetch(`${url}/v1/kv/binary`, { method: 'PUT', body: Uint8Array.of(255, 0) });

@@ -39,7 +39,7 @@ function endOf(processId: number): Promise<void> {
   });
 }
 
-test('commands under a lease', { skip }, async (t) => {
+test('commands under a lease (slow)', { skip }, async (t) => {
   const url = await singleServer(t, { partitions: 1 });
   const client = createClient({ urls: [url] });
   const folder = newFolder(t);

@@ -14,7 +14,6 @@ import { singleServer } from '../server/in-process.ts';
 import { eventually, isReady, serveOptions } from '../server/support.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { onlyInSoak } from '../support/test-size.ts';
 import { newFolder, scriptedNode } from './support.ts';
 
 const mib = 1_048_576;
@@ -55,39 +54,35 @@ test('a put that is refused for lack of memory is offered to no other node', asy
   assert.deepEqual([code, stderr], [1, 'kommander: node a is full (MEMORY_FULL)\n']);
 });
 
-test(
-  'a server whose state does not fit ends with what it needs and exit code 4, as doctor foretells',
-  onlyInSoak,
-  async (t) => {
-    const [data, raft] = [newFolder(t), `127.0.0.1:${(await freePorts(1))[0]}`];
-    const changes = { wal: 'segment', data, partitions: 1, memoryBytesMax: 64 * mib } as const;
-    const options = serveOptions('a', { a: raft }, { ...changes, memoryGuard: false });
-    const server = await openServer(options, () => {});
-    t.after(() => server.close());
-    await eventually('ready', () => isReady(`http://${server.http}`));
-    const put = await runCommand(['put', 'k', 'v', '--url', server.http]);
-    assert.equal(put.code, 0, 'without the guard nothing is refused');
-    const body = new Uint8Array(mib);
-    for (let count = 0; count < 40; count++)
-      await fetch(`http://${server.http}/v1/kv/${count}`, { method: 'PUT', body });
-    await server.node.checkpoint(1);
-    await eventually('it is stored', async () => (await storedStates(data)).length > 0);
-    await server.close();
+test('a server whose state does not fit ends with what it needs and exit code 4, as doctor foretells (slow)', async (t) => {
+  const [data, raft] = [newFolder(t), `127.0.0.1:${(await freePorts(1))[0]}`];
+  const changes = { wal: 'segment', data, partitions: 1, memoryBytesMax: 64 * mib } as const;
+  const options = serveOptions('a', { a: raft }, { ...changes, memoryGuard: false });
+  const server = await openServer(options, () => {});
+  t.after(() => server.close());
+  await eventually('ready', () => isReady(`http://${server.http}`));
+  const put = await runCommand(['put', 'k', 'v', '--url', server.http]);
+  assert.equal(put.code, 0, 'without the guard nothing is refused');
+  const body = new Uint8Array(mib);
+  for (let count = 0; count < 40; count++)
+    await fetch(`http://${server.http}/v1/kv/${count}`, { method: 'PUT', body });
+  await server.node.checkpoint(1);
+  await eventually('it is stored', async () => (await storedStates(data)).length > 0);
+  await server.close();
 
-    const flags = [
-      ...['--node-id=a', `--members=a=${raft}`, '--partitions=1', '--http=127.0.0.1:0'],
-      ...[`--data=${data}`, `--memory-bytes-max=${64 * mib}`],
-    ];
-    const { stdout } = await runCommand(['doctor', ...flags]);
-    assert.match(stdout, /FAILED +memory +with its snapshots of 40 MiB .* too much for a start/);
-    const { code, stderr } = await startCommand(['serve', ...flags]);
-    assert.match(
-      stderr,
-      /\nkommander: the state of node a does not fit into its memory of 64 MiB: it needs about .* --memory-bytes-max \d+ \(MEMORY_FULL\)\n$/,
-    );
-    assert.equal(code, 4);
-  },
-);
+  const flags = [
+    ...['--node-id=a', `--members=a=${raft}`, '--partitions=1', '--http=127.0.0.1:0'],
+    ...[`--data=${data}`, `--memory-bytes-max=${64 * mib}`],
+  ];
+  const { stdout } = await runCommand(['doctor', ...flags]);
+  assert.match(stdout, /FAILED +memory +with its snapshots of 40 MiB .* too much for a start/);
+  const { code, stderr } = await startCommand(['serve', ...flags]);
+  assert.match(
+    stderr,
+    /\nkommander: the state of node a does not fit into its memory of 64 MiB: it needs about .* --memory-bytes-max \d+ \(MEMORY_FULL\)\n$/,
+  );
+  assert.equal(code, 4);
+});
 
 test('before a start, the heap and the snapshots are held against the memory', () => {
   const limits = {

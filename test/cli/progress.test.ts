@@ -78,7 +78,7 @@ test('a change of the members counts its steps, also as JSON', async (t) => {
   );
 });
 
-test('backup, restore and the commands for stores say how far they are', async (t) => {
+test('backup, restore and the commands for stores say how far they are (slow)', async (t) => {
   const folder = newFolder(t);
   await using servers = new ServersInProcess();
   const members = `a=127.0.0.1:${(await freePorts(1))[0]}`;

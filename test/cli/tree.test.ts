@@ -37,7 +37,7 @@ function commandOf(line: string): Command | undefined {
   return found;
 }
 
-test('the help of every command has examples of it, which parse', async () => {
+test('the help of every command has examples of it, which parse (slow)', async () => {
   assert.ok(commands.length > 35);
   for (const command of commands) {
     const path = pathOf(command);
@@ -70,7 +70,7 @@ test('every command has one line under a heading of the help, and is in the refe
   assert.deepEqual(missing, []);
 });
 
-test('every command reports a wrong command line as JSON', async () => {
+test('every command reports a wrong command line as JSON (slow)', async () => {
   for (const command of commands) {
     const { code, stdout, stderr } = await runCommand([
       ...wordsOf(command),
@@ -94,7 +94,7 @@ test('a command that names a cluster has all ways to do so', () => {
   }
 });
 
-test('the start loads neither the node nor a package that only some commands need', async () => {
+test('the start loads neither the node nor a package that only some commands need (slow)', async () => {
   const hook = `import { registerHooks } from 'node:module';
     registerHooks({ load(url, context, next) { console.error(url); return next(url, context); } });`;
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(hook)}` };

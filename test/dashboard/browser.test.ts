@@ -1,5 +1,6 @@
 // The dashboard in headless Chromium. The tests share one page and one cluster, and are one story:
 // the failures come last.
+// Slow: it drives a browser.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';

@@ -63,7 +63,7 @@ async function failover(
   return happened;
 }
 
-test('wall clocks that are wrong, apart and jumping change nothing about who leads when', async () => {
+test('wall clocks that are wrong, apart and jumping change nothing about who leads when (slow)', async () => {
   const right = await failover(() => 0);
   assert.ok(right.length > 12, right.join('\n'));
   const hourMs = 3_600_000;

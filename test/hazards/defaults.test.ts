@@ -35,7 +35,7 @@ function bareOptions(): NodeOptions {
   };
 }
 
-test('by default a node that was cut off comes back in the term that it left, and deposes nobody', async () => {
+test('by default a node that was cut off comes back in the term that it left, and deposes nobody (slow)', async () => {
   await using cluster = nodeCluster({ settings: byDefault });
   await cluster.openAll();
   await cluster.makeLeader('a');

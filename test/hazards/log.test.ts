@@ -27,7 +27,7 @@ test('only the core changes term, vote, role, leader and commit index', () => {
   assert.match('partition.raft.currentTerm = 5', state, 'the search finds one');
 });
 
-test('a log that is compacted to nothing keeps its place: no index comes twice, no older log wins', async () => {
+test('a log that is compacted to nothing keeps its place: no index comes twice, no older log wins (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 2, settings: { trailingEntries: 0 } });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -147,7 +147,7 @@ async function eventful(lostAt: number): Promise<number> {
   return count;
 }
 
-test('any one frame may be lost: of a snapshot, a write passed on, a read, a transfer', async () => {
+test('any one frame may be lost: of a snapshot, a write passed on, a read, a transfer (slow)', async () => {
   const frames = await eventful(Number.POSITIVE_INFINITY);
   assert.ok(frames > 20, `${frames} frames`);
   for (let lostAt = 0; lostAt < frames; lostAt++) await eventful(lostAt);

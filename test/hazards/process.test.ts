@@ -107,7 +107,7 @@ test('heartbeats, votes, acknowledgements and reads never travel in the lane of 
   }
 });
 
-test('a full queue refuses callers and never Raft: the leader stays and works it off', async () => {
+test('a full queue refuses callers and never Raft: the leader stays and works it off (slow)', async () => {
   await using cluster = nodeCluster({
     settings: { queuedEntriesMax: 50, uncommittedBytesMax: 1_024, appendBytesMax: 1_024 },
   });

@@ -135,7 +135,7 @@ const restored = async (sent: SentSnapshot): Promise<number> => {
   return cluster.journal('a').restoreCount - before;
 };
 
-test('pieces of a snapshot that are too many, too large, damaged or of nothing are not taken', async () => {
+test('pieces of a snapshot that are too many, too large, damaged or of nothing are not taken (slow)', async () => {
   const state = text('[]');
   const whole = { offset: 0, bytes: state };
   const first = { offset: 0, bytes: text('[') };

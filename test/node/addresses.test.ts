@@ -7,7 +7,7 @@ import type { GenesisItem } from '../../src/ports/transport.ts';
 import { fakeMember } from '../support/fake-member.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
-test('a member that moved tells its peers where it is reached now', async () => {
+test('a member that moved tells its peers where it is reached now (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();
@@ -26,7 +26,7 @@ test('a member that moved tells its peers where it is reached now', async () => 
   await cluster.converge();
 });
 
-test('members that move at the same time find each other through the one that stayed', async () => {
+test('members that move at the same time find each other through the one that stayed (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();
@@ -117,7 +117,7 @@ test('a move is passed on at once to a member that the moved one cannot reach', 
   );
 });
 
-test('members whose discovery has their new addresses do not announce their first ones', async () => {
+test('members whose discovery has their new addresses do not announce their first ones (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();

@@ -73,7 +73,7 @@ const requests: readonly (readonly [ClientCall['name'], string, object?])[] = [
 ];
 
 for (const worker of [false, true]) {
-  test(`the hook decides about every call of a program, with worker: ${worker}`, async (t) => {
+  test(`the hook decides about every call of a program, with worker: ${worker} (slow)`, async (t) => {
     const asked: string[] = [];
     const authenticate: Authenticate = async ({ headers, address, isSigned }) => {
       assert.equal(address, '127.0.0.1');
@@ -119,7 +119,7 @@ for (const worker of [false, true]) {
   });
 }
 
-test('the hook gets the certificate and the metadata of a gRPC call', async (t) => {
+test('the hook gets the certificate and the metadata of a gRPC call (slow)', async (t) => {
   const filesOf = await testCertificates(t, ['local'], ['127.0.0.1']);
   const { endpoint } = await open(t, {
     security: { mode: 'mtls', ...filesOf('local') },

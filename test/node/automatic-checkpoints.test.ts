@@ -49,7 +49,7 @@ function sizedMachine(bytes: number): StateMachine {
   };
 }
 
-test('a log that has grown by the number of entries gets one checkpoint, which compacts it everywhere', async () => {
+test('a log that has grown by the number of entries gets one checkpoint, which compacts it everywhere (slow)', async () => {
   await using cluster = nodeCluster({ settings: { checkpointEntries: 50, trailingEntries: 10 } });
   await cluster.openAll();
   await write(cluster, 45);
@@ -105,7 +105,7 @@ test('each of the two bounds is off when it is 0', async () => {
   assert.ok(logOf(cluster, 'a').bytesSinceCheckpoint > 300_000);
 });
 
-test('a log without a pause between its writes is checkpointed again and again, and stays short', async () => {
+test('a log without a pause between its writes is checkpointed again and again, and stays short (slow)', async () => {
   await using cluster = nodeCluster({
     settings: {
       checkpointEntries: 200,
@@ -202,7 +202,7 @@ test('after a restart the counts are what they were', async () => {
   await cluster.until(() => reported(cluster, 'a').length === 2, 'the next one is made');
 });
 
-test('whoever comes to lead makes the checkpoint that is due', async () => {
+test('whoever comes to lead makes the checkpoint that is due (slow)', async () => {
   await using cluster = nodeCluster({ settings: { checkpointEntries: 50 } });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -290,7 +290,7 @@ test('a checkpoint keeps its turn until its snapshot is written, also when entri
   assert.equal(counts.get(busy), 2, 'what came due meanwhile has its turn later');
 });
 
-test('one that fails is tried again after a pause, and others go first', async () => {
+test('one that fails is tried again after a pause, and others go first (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 2, settings: { checkpointEntries: 20 } });
   await cluster.openAll();
   await cluster.makeLeader('a', 1);

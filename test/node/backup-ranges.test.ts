@@ -104,7 +104,7 @@ async function assertRetryable(
   assert.deepEqual([error.retryable, error.mayHaveCommitted], [true, false]);
 }
 
-test('backups that begin at any moment of splits and merges have every key once, with all acknowledged writes', async (t) => {
+test('backups that begin at any moment of splits and merges have every key once, with all acknowledged writes (slow)', async (t) => {
   await using cluster = await counterCluster();
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }));
   await cluster.countAll('a');
@@ -165,7 +165,7 @@ test('a snapshot that a split has overtaken is not used with the map from before
   assert.deepEqual(await countsIn(t, await cluster.drive(rest)), each(2));
 });
 
-test('a backup gives up on a merge that does not end, and says so', async (t) => {
+test('a backup gives up on a merge that does not end, and says so (slow)', async (t) => {
   await using cluster = await counterCluster({ partitions: 2 });
   await cluster.countAll('a');
   for (const id of ['b', 'c']) cluster.seat(id).disk.snapshotState = 'full';
@@ -191,7 +191,7 @@ async function withRemoteCopy(options: Parameters<typeof opened>[0] = {}): Promi
 }
 
 for (const kind of ['state', 'log']) {
-  test(`the ${kind} of a partition on another node comes in small pieces, also if responses are lost`, async (t) => {
+  test(`the ${kind} of a partition on another node comes in small pieces, also if responses are lost (slow)`, async (t) => {
     const options = kind === 'log' ? { machine: undefined } : {};
     await using cluster = await withRemoteCopy(options);
     for (const letter of 'pqrs')
@@ -216,7 +216,7 @@ for (const kind of ['state', 'log']) {
   });
 }
 
-test('a copy is lent as long as its backup runs, and no longer', async (t) => {
+test('a copy is lent as long as its backup runs, and no longer (slow)', async (t) => {
   await using cluster = await withRemoteCopy({ settings: { electionTicks: 4, tickMs: 25 } });
   const begin = async (): ReturnType<typeof pausedAt> => {
     const backup = await pausedAt(cluster, 'b', 'partition-1.state');
@@ -276,7 +276,7 @@ test('the backup of a cluster whose map never changed has the format that all re
   assert.equal((await readFile(join(directory, 'partition-0.state')))[0], 1);
 });
 
-test('a restored cluster has the old map without its history, and can be split, merged and joined', async (t) => {
+test('a restored cluster has the old map without its history, and can be split, merged and joined (slow)', async (t) => {
   await using old = await counterCluster({ partitions: 2, settings: { keyRouting: 'prefix' } });
   const node = old.node('a');
   await old.countAll('a');
@@ -314,7 +314,7 @@ test('a restored cluster has the old map without its history, and can be split, 
   for (const nodeId of fresh.nodeIds) assert.deepEqual(await countsAt(fresh, nodeId), each(1));
 });
 
-test('backups succeed while the balancer moves replicas, and a restored cluster returns to the replication factor', async (t) => {
+test('backups succeed while the balancer moves replicas, and a restored cluster returns to the replication factor (slow)', async (t) => {
   await using old = await counterCluster({ partitions: 3 });
   const hasOneEach = (cluster: NodeCluster): boolean =>
     cluster.nodeIds.every((nodeId) => {

@@ -24,7 +24,7 @@ import {
 import { nodeCluster, text } from '../support/node-cluster.ts';
 
 for (const nodes of [1, 3, 5]) {
-  test(`everything that was acknowledged before a backup of three nodes is in a new cluster of ${nodes}`, async (t) => {
+  test(`everything that was acknowledged before a backup of three nodes is in a new cluster of ${nodes} (slow)`, async (t) => {
     await using old = await opened({ partitions: 2 });
     for (const name of ['x', 'y']) await write(old, name, 1);
     await write(old, 'z', 2);
@@ -60,7 +60,7 @@ for (const nodes of [1, 3, 5]) {
   });
 }
 
-test('a restored node comes back after a crash, before and after it took part', async (t) => {
+test('a restored node comes back after a crash, before and after it took part (slow)', async (t) => {
   await using old = await opened();
   await write(old, 'x');
   const { directory } = await backedUp(t, old, 'a');
@@ -72,7 +72,7 @@ test('a restored node comes back after a crash, before and after it took part', 
   for (const nodeId of fresh.nodeIds) assert.deepEqual(textsOf(fresh, nodeId), ['x', 'new']);
 });
 
-test('timestamps of a restored cluster go on behind those of the old one', async (t) => {
+test('timestamps of a restored cluster go on behind those of the old one (slow)', async (t) => {
   await using old = await opened();
   await old.run(60_000);
   await write(old, 'x');
@@ -85,7 +85,7 @@ test('timestamps of a restored cluster go on behind those of the old one', async
   for (const partition of manifest.partitions) assert.ok(timestamp > partition.timestamp);
 });
 
-test('a partition without a state machine is copied as its log; changes of old members are not', async (t) => {
+test('a partition without a state machine is copied as its log; changes of old members are not (slow)', async (t) => {
   const settings: Partial<NodeOptions> = {};
   await using old = await opened({ machine: undefined, settings });
   await write(old, 'x');
@@ -137,7 +137,7 @@ test('a state machine that cannot give its state gets the whole log again', asyn
   for (const nodeId of fresh.nodeIds) assert.deepEqual(given.get(nodeId), '01234'.split(''));
 });
 
-test('a backup that is damaged, not whole or of a newer version is refused before anything is written', async (t) => {
+test('a backup that is damaged, not whole or of a newer version is refused before anything is written (slow)', async (t) => {
   await using cluster = await opened({ nodes: 1, partitions: 2 });
   await write(cluster, 'x');
   const { directory } = await backedUp(t, cluster, 'a');

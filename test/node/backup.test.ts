@@ -23,7 +23,7 @@ import {
 } from '../support/backups.ts';
 import { codeOf, type NodeCluster, text } from '../support/node-cluster.ts';
 
-test('a node that cannot hear from a leader gives no backup: it may lack what was acknowledged', async () => {
+test('a node that cannot hear from a leader gives no backup: it may lack what was acknowledged (slow)', async () => {
   await using cluster = await opened();
   await cluster.makeLeader('a');
   await cluster.converge();

@@ -25,7 +25,7 @@ test('a cluster that asks for nothing commits nothing and moves nothing, until i
   assert.deepEqual(stepsOf(cluster), next);
 });
 
-test('new nodes get their share of replicas and leaders, and no write fails meanwhile', async () => {
+test('new nodes get their share of replicas and leaders, and no write fails meanwhile (slow)', async () => {
   await using cluster = await counterCluster({
     nodes: 5,
     firstMembers: 3,
@@ -51,7 +51,7 @@ test('new nodes get their share of replicas and leaders, and no write fails mean
   await cluster.check();
 });
 
-test('a node with a slow disk loses its leaderships, and gets them back only after its probation', async () => {
+test('a node with a slow disk loses its leaderships, and gets them back only after its probation (slow)', async () => {
   await using cluster = await counterCluster({
     partitions: 3,
     settings: { balance: true, ...hasty },
@@ -100,7 +100,7 @@ test('two busy partitions get different leaders although the numbers are even', 
     );
 });
 
-test('a node that stays down keeps its replicas for 300 election timeouts', async () => {
+test('a node that stays down keeps its replicas for 300 election timeouts (slow)', async () => {
   await using cluster = await counterCluster({
     nodes: 4,
     firstMembers: 3,
@@ -119,7 +119,7 @@ test('a node that stays down keeps its replicas for 300 election timeouts', asyn
   await cluster.check();
 });
 
-test('a move that cannot end lets others pass after a while, and is finished after a restart', async () => {
+test('a move that cannot end lets others pass after a while, and is finished after a restart (slow)', async () => {
   await using cluster = await counterCluster({
     nodes: 2,
     firstMembers: 1,
@@ -145,7 +145,7 @@ test('a move that cannot end lets others pass after a while, and is finished aft
   assert.deepEqual(placesOf(cluster), ['ab/', 'ab/']);
 });
 
-test('logs without a state machine move too, and a report lists 8 next and 32 recent steps', async () => {
+test('logs without a state machine move too, and a report lists 8 next and 32 recent steps (slow)', async () => {
   await using cluster = nodeCluster({
     partitions: 18,
     machine: undefined,

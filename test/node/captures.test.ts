@@ -79,7 +79,7 @@ async function gatedCluster(reading: Partial<MemoryReading> = {}, partitions = 1
   return { cluster, add, goesOnDuring };
 }
 
-test('writes go on during a checkpoint and a comparison, which show the state at their index', async () => {
+test('writes go on during a checkpoint and a comparison, which show the state at their index (slow)', async () => {
   const { cluster, add, goesOnDuring } = await gatedCluster();
   await using _ = cluster;
   assert.deepEqual(await goesOnDuring(() => cluster.node('a').checkpoint(1)), [true]);
@@ -92,14 +92,14 @@ test('writes go on during a checkpoint and a comparison, which show the state at
 });
 
 for (const limit of ['heapBytes', 'residentBytes'])
-  test(`writes wait for a checkpoint if ${limit} leaves no room for a capture`, async () => {
+  test(`writes wait for a checkpoint if ${limit} leaves no room for a capture (slow)`, async () => {
     const { cluster, goesOnDuring } = await gatedCluster({ [limit]: 57 * mib });
     await using _ = cluster;
     assert.deepEqual(await goesOnDuring(() => cluster.node('a').checkpoint(1)), [false]);
     assert.ok(compacted(cluster, 'b') > 0);
   });
 
-test('the captures of a node share its room, and give it back', async () => {
+test('the captures of a node share its room, and give it back (slow)', async () => {
   const { cluster, goesOnDuring } = await gatedCluster({ heapBytes: 55 * mib }, 2);
   await using _ = cluster;
   const checkpoints = (first: number, second: number) => async () => {
@@ -110,7 +110,7 @@ test('the captures of a node share its room, and give it back', async () => {
   assert.deepEqual(await goesOnDuring(checkpoints(2, 1), [1, 2]), [false, true]);
 });
 
-test('writes go on during a checkpoint of a node in a worker thread', async (t) => {
+test('writes go on during a checkpoint of a node in a worker thread (slow)', async (t) => {
   const { open, close, machine } = gate();
   const data = mkdtempSync(join(tmpdir(), 'kommander-captures-'));
   t.after(() => rmSync(data, { recursive: true }));
@@ -144,7 +144,7 @@ function served(): { machine: Required<StateMachine>; add: () => void } {
 
 const stepsOf = (steps: unknown) => [...(steps as Iterable<unknown>)];
 
-test('a capture of a service has its timers, and its snapshot gives the digest for free', async () => {
+test('a capture of a service has its timers, and its snapshot gives the digest for free (slow)', async () => {
   const { machine: plain } = served();
   const expected = [await bytesOfSnapshot(await plain.snapshot()), stepsOf(plain.stateDigest())];
   for (const isWhole of [true, false]) {

@@ -58,7 +58,7 @@ function replicaOf(cluster: NodeCluster, nodeId: string) {
 const keptCount = (cluster: NodeCluster): number =>
   replicaOf(cluster, 'a').lastIndex - replicaOf(cluster, 'a').compactedIndex;
 
-test('a follower that is a little faster than the writes needs one snapshot, and the log is then short again', async () => {
+test('a follower that is a little faster than the writes needs one snapshot, and the log is then short again (slow)', async () => {
   await using run = await withLateFollower(30);
   const { cluster, restores } = run;
   const keepers = new Set<string>();
@@ -70,7 +70,7 @@ test('a follower that is a little faster than the writes needs one snapshot, and
   assert.equal(replicaOf(cluster, 'a').compactedIndex, replicaOf(cluster, 'b').compactedIndex);
 });
 
-test('for a follower that is slower than the writes, the log grows by eight checkpoint intervals at most', async () => {
+test('for a follower that is slower than the writes, the log grows by eight checkpoint intervals at most (slow)', async () => {
   await using run = await withLateFollower(200);
   const { cluster } = run;
   let countMax = 0;

@@ -10,7 +10,6 @@ import { hasty, placesOf } from '../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { codeOf, electionMs } from '../support/node-cluster.ts';
-import { onlyInSoak } from '../support/test-size.ts';
 
 interface Scene extends CounterCluster {
   readonly a: KommanderNode;
@@ -83,7 +82,7 @@ async function placesBecome(scene: Scene, places: readonly string[]): Promise<vo
   await scene.until(() => placesOf(scene).join() === places.join(), `they are ${places}`, 5_000);
 }
 
-test('a merge is refused until a voter of its target is readmitted', async () => {
+test('a merge is refused until a voter of its target is readmitted (slow)', async () => {
   await using scene = await sceneOf(['abd', 'abc']);
   await readmitSlowly(scene);
   const error = await scene.driveFailure(scene.a.mergePartitions(1, 2));
@@ -96,28 +95,24 @@ test('a merge is refused until a voter of its target is readmitted', async () =>
   await scene.check(electionMs);
 });
 
-test(
-  'a readmission in the target of a merge that has begun takes no vote from the source',
-  onlyInSoak,
-  async () => {
-    await using scene = await sceneOf(['abd', 'abc']);
-    scene.starved.add('d2');
-    const merge = scene.a.mergePartitions(1, 2);
-    await placesBecome(scene, ['abd/', 'abc/d']);
-    await readmitSlowly(scene);
-    assert.equal((await scene.driveFailure(merge)).code, 'PARTITION_BUSY');
-    assert.equal(scene.fewest.get(2), 3);
-  },
-);
+test('a readmission in the target of a merge that has begun takes no vote from the source (slow)', async () => {
+  await using scene = await sceneOf(['abd', 'abc']);
+  scene.starved.add('d2');
+  const merge = scene.a.mergePartitions(1, 2);
+  await placesBecome(scene, ['abd/', 'abc/d']);
+  await readmitSlowly(scene);
+  assert.equal((await scene.driveFailure(merge)).code, 'PARTITION_BUSY');
+  assert.equal(scene.fewest.get(2), 3);
+});
 
-test('the source of a merge keeps its number of voters if the target has fewer', async () => {
+test('the source of a merge keeps its number of voters if the target has fewer (slow)', async () => {
   await using scene = await sceneOf(['ad', 'abc']);
   const { steps } = await scene.drive(scene.a.mergePartitions(1, 2));
   assert.deepEqual(steps.at(-1)?.voters, ['a', 'b', 'd']);
   await scene.check(electionMs);
 });
 
-test('a merge does not wait for a node whose removal was interrupted', onlyInSoak, async () => {
+test('a merge does not wait for a node whose removal was interrupted (slow)', async () => {
   await using scene = await sceneOf(['abd', 'abc'], 3);
   for (const replica of ['c1', 'e1']) scene.starved.add(replica);
   await scene.driveFailure(scene.a.setMembers({ d: 'removed' }, { timeoutMs: 3 * electionMs }));
@@ -126,23 +121,19 @@ test('a merge does not wait for a node whose removal was interrupted', onlyInSoa
   assert.match(error.message, /d is being removed/);
 });
 
-test(
-  'a move to a node that a merge has just added takes no vote from the source',
-  onlyInSoak,
-  async () => {
-    await using scene = await sceneOf(['abde', 'abc']);
-    scene.starved.add('e2');
-    const merge = scene.a.mergePartitions(1, 2);
-    await scene.until(() => placesOf(scene)[1] === 'abc/de', 'the source has learners');
-    const move = scene.a.setMembers({ b: 'none', c: 'none', d: 'voter' }, { partitions: [2] });
-    await scene.run(3 * electionMs);
-    scene.starved.clear();
-    await scene.drive(Promise.all([merge, move]));
-    assert.equal(scene.fewest.get(2), 3);
-  },
-);
+test('a move to a node that a merge has just added takes no vote from the source (slow)', async () => {
+  await using scene = await sceneOf(['abde', 'abc']);
+  scene.starved.add('e2');
+  const merge = scene.a.mergePartitions(1, 2);
+  await scene.until(() => placesOf(scene)[1] === 'abc/de', 'the source has learners');
+  const move = scene.a.setMembers({ b: 'none', c: 'none', d: 'voter' }, { partitions: [2] });
+  await scene.run(3 * electionMs);
+  scene.starved.clear();
+  await scene.drive(Promise.all([merge, move]));
+  assert.equal(scene.fewest.get(2), 3);
+});
 
-test('a node that is being readmitted is no substitute for a voter that is removed', async () => {
+test('a node that is being readmitted is no substitute for a voter that is removed (slow)', async () => {
   await using scene = await sceneOf(['abd'], 3);
   await readmitSlowly(scene);
   await scene.drive(scene.a.setMembers({ b: 'removed' }), 30 * electionMs);
@@ -151,7 +142,7 @@ test('a node that is being readmitted is no substitute for a voter that is remov
   assert.match(placesOf(scene).join(), /^a(cd|de)\/$/);
 });
 
-test('a voter leaves without a substitute only when a readmitted one has its vote back', async () => {
+test('a voter leaves without a substitute only when a readmitted one has its vote back (slow)', async () => {
   await using scene = await sceneOf(['abd']);
   await readmitSlowly(scene);
   const leaving = scene.a.setMembers({ b: 'none' }, { partitions: [1] });
@@ -161,19 +152,15 @@ test('a voter leaves without a substitute only when a readmitted one has its vot
   assert.deepEqual([placesOf(scene), scene.fewest.get(1)], [['ad/'], 2]);
 });
 
-test(
-  'a move that is given up leaves a readmitted node its claim to a vote',
-  onlyInSoak,
-  async () => {
-    await using scene = await sceneOf(['abd']);
-    await readmitSlowly(scene);
-    scene.starved.add('e1');
-    const options = { partitions: [1], timeoutMs: 2 * electionMs };
-    await scene.driveFailure(scene.a.setMembers({ d: 'none', e: 'voter' }, options));
-    scene.starved.clear();
-    await placesBecome(scene, ['abd/e']);
-  },
-);
+test('a move that is given up leaves a readmitted node its claim to a vote (slow)', async () => {
+  await using scene = await sceneOf(['abd']);
+  await readmitSlowly(scene);
+  scene.starved.add('e1');
+  const options = { partitions: [1], timeoutMs: 2 * electionMs };
+  await scene.driveFailure(scene.a.setMembers({ d: 'none', e: 'voter' }, options));
+  scene.starved.clear();
+  await placesBecome(scene, ['abd/e']);
+});
 
 test('of two moves to the same node, the later one is refused', async () => {
   await using scene = await sceneOf(['abc']);
@@ -187,7 +174,7 @@ test('of two moves to the same node, the later one is refused', async () => {
   assert.equal(scene.fewest.get(1), 3);
 });
 
-test('only a replica tells who the members of a partition are', async () => {
+test('only a replica tells who the members of a partition are (slow)', async () => {
   await using scene = await sceneOf(['abd']);
   await readmit(scene, 'd');
   await joinAll(scene, 'f', { joinAs: 'none' });
@@ -202,7 +189,7 @@ test('only a replica tells who the members of a partition are', async () => {
   assert.deepEqual((await scene.drive(plan)).partitions[0]?.readmitting, ['d']);
 });
 
-test('the balancer replaces a node that is lost during its readmission', onlyInSoak, async () => {
+test('the balancer replaces a node that is lost during its readmission (slow)', async () => {
   await using scene = await sceneOf(['abd'], 3);
   await readmitSlowly(scene);
   await scene.crash('d');
@@ -270,7 +257,7 @@ async function meet(first: string, second: string, pauseMs: number): Promise<voi
 for (const first of Object.keys(changes)) {
   for (const second of Object.keys(changes)) {
     if (first === second || isImpossible([first, second])) continue;
-    test(`${second} during ${first} ends, and costs no voter`, onlyInSoak, async () => {
+    test(`${second} during ${first} ends, and costs no voter (slow)`, async () => {
       for (const pauseMs of [0, 3 * electionMs]) await meet(first, second, pauseMs);
     });
   }
@@ -278,7 +265,7 @@ for (const first of Object.keys(changes)) {
 
 for (const kind of ['a split', 'a merge']) {
   for (const phase of ['applying', 'settling']) {
-    test(`${kind} ends although a disk is lost while it is ${phase}`, onlyInSoak, async () => {
+    test(`${kind} ends although a disk is lost while it is ${phase} (slow)`, async () => {
       for (const nodeId of 'bcd') {
         await using scene = await sceneOf(['abd', 'abc'], 3);
         const lost = new Promise<void>((resolve) => {

@@ -73,7 +73,7 @@ test('a restart begins at the checkpoint: what was before it comes from the snap
   assert.deepEqual(cluster.journal('b').entries, cluster.journal('a').entries);
 });
 
-test('a continuously written partition can be checkpointed', async () => {
+test('a continuously written partition can be checkpointed (slow)', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 0 } });
   await cluster.openAll();
   const leader = await cluster.leader();
@@ -179,7 +179,7 @@ function heavyMachine(bytes: number): StateMachine & { readonly states: Uint8Arr
 }
 
 for (const bytes of [0, 1, 262_144, 262_145, 1_000_000, 5_000_000]) {
-  test(`a replica whose entries are compacted gets a snapshot of ${bytes} bytes, whole`, async () => {
+  test(`a replica whose entries are compacted gets a snapshot of ${bytes} bytes, whole (slow)`, async () => {
     const machines = new Map<string, ReturnType<typeof heavyMachine>>();
     await using cluster = nodeCluster({
       settings: { trailingEntries: 0 },
@@ -212,7 +212,7 @@ for (const bytes of [0, 1, 262_144, 262_145, 1_000_000, 5_000_000]) {
   });
 }
 
-test('heartbeats and writes go on while a large snapshot is on its way', async () => {
+test('heartbeats and writes go on while a large snapshot is on its way (slow)', async () => {
   await using cluster = nodeCluster({
     settings: { trailingEntries: 0 },
     machine: () => heavyMachine(30_000_000),
@@ -232,7 +232,7 @@ test('heartbeats and writes go on while a large snapshot is on its way', async (
 });
 
 for (const how of ['cut', 'drop'] as const) {
-  test(`a snapshot whose connection is lost in the middle (${how}) goes on where it broke off`, async () => {
+  test(`a snapshot whose connection is lost in the middle (${how}) goes on where it broke off (slow)`, async () => {
     await using cluster = nodeCluster({
       settings: { trailingEntries: 0 },
       machine: () => heavyMachine(12_000_000),
@@ -258,7 +258,7 @@ for (const how of ['cut', 'drop'] as const) {
   });
 }
 
-test('a single lost piece does not keep a replica behind for ever', async () => {
+test('a single lost piece does not keep a replica behind for ever (slow)', async () => {
   await using cluster = nodeCluster({
     settings: { trailingEntries: 0 },
     machine: () => heavyMachine(1_000_000),
@@ -276,7 +276,7 @@ test('a single lost piece does not keep a replica behind for ever', async () => 
   await cluster.converge();
 });
 
-test('a leader that changes in the middle of a snapshot does not keep the receiver behind', async () => {
+test('a leader that changes in the middle of a snapshot does not keep the receiver behind (slow)', async () => {
   await using cluster = nodeCluster({
     settings: { trailingEntries: 0 },
     machine: () => heavyMachine(12_000_000),
@@ -295,7 +295,7 @@ test('a leader that changes in the middle of a snapshot does not keep the receiv
   await cluster.converge();
 });
 
-test('the receiver of a snapshot may crash in the middle', async () => {
+test('the receiver of a snapshot may crash in the middle (slow)', async () => {
   await using cluster = nodeCluster({
     settings: { trailingEntries: 0 },
     machine: () => heavyMachine(12_000_000),
@@ -314,7 +314,7 @@ test('the receiver of a snapshot may crash in the middle', async () => {
   await cluster.converge();
 });
 
-test('an installed snapshot is whole or absent after a crash while it is stored', async () => {
+test('an installed snapshot is whole or absent after a crash while it is stored (slow)', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 0 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

@@ -22,7 +22,7 @@ test('a closing leader hands its partitions over, and the others go on without a
   assert.equal(cluster.node('a').status().state, 'closed');
 });
 
-test('a leader hands over at every moment of its quorum check', async () => {
+test('a leader hands over at every moment of its quorum check (slow)', async () => {
   for (let ticks = 0; ticks < 12; ticks++) {
     await using cluster = nodeCluster({ seed: ticks + 1 });
     await cluster.openAll();
@@ -155,7 +155,7 @@ test('a node that failed can be closed', async () => {
   assert.equal(node.status().state, 'closed');
 });
 
-test('a close that waits for the disk ends when the disk fails', async () => {
+test('a close that waits for the disk ends when the disk fails (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -264,7 +264,7 @@ test('a discovery that cannot be closed does not keep the store and the port fro
   await cluster.close((await cluster.open('a')).nodeId);
 });
 
-test('a disk that never answers does not hold a close up for ever', async () => {
+test('a disk that never answers does not hold a close up for ever (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');

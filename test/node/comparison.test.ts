@@ -134,7 +134,7 @@ test('every checkpoint compares the replicas, with one digest on each', async ()
   );
 });
 
-test('a small state is compared within a minute of a write, and not again while it is idle', async () => {
+test('a small state is compared within a minute of a write, and not again while it is idle (slow)', async () => {
   await using cluster = await opened({ settings: slow });
   await cluster.write('one');
   cluster.machineOf('c').words.push('stray');
@@ -144,7 +144,7 @@ test('a small state is compared within a minute of a write, and not again while 
   assert.equal(cluster.machineOf('a').digestCount, 1);
 });
 
-test('a follower that comes back from a restart with another state asks for a comparison', async () => {
+test('a follower that comes back from a restart with another state asks for a comparison (slow)', async () => {
   await using cluster = await opened({ settings: slow });
   await cluster.write('one');
   await cluster.run(60_000);
@@ -154,7 +154,7 @@ test('a follower that comes back from a restart with another state asks for a co
   assert.deepEqual(logged(cluster, 'replicas-differ'), ['a', 'b', 'c']);
 });
 
-test('a large state is compared only at checkpoints and on demand', async () => {
+test('a large state is compared only at checkpoints and on demand (slow)', async () => {
   await using cluster = await opened({ settings: slow });
   for (const nodeId of cluster.nodeIds)
     cluster.machineOf(nodeId).words.push(nodeId.repeat(smallBytesMax));
@@ -167,7 +167,7 @@ test('a large state is compared only at checkpoints and on demand', async () => 
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'different');
 });
 
-test('compareReplicas: false leaves only verify', async () => {
+test('compareReplicas: false leaves only verify (slow)', async () => {
   await using cluster = await opened({ settings: { ...slow, compareReplicas: false } });
   await cluster.write('one');
   await cluster.drive(cluster.node('a').checkpoint(1));
@@ -244,7 +244,7 @@ const orders = defineMachine({
   },
 });
 
-test('typed states stay equal through a split, a merge and restarts, and a read that sorts is found with its path', async () => {
+test('typed states stay equal through a split, a merge and restarts, and a read that sorts is found with its path (slow)', async () => {
   await using cluster = nodeCluster({ machine: () => orders() });
   await cluster.openAll();
   const names = Array.from({ length: 1_000 }, (_, count) => `order ${count}`);
@@ -346,7 +346,7 @@ test('an idle replica is rebuilt at the index of its own checkpoint, from a mino
   assert.deepEqual(cluster.machineOf('b').words, ['one', 'trusted']);
 });
 
-test('a rebuild that cannot be done says why, changes nothing, and lets the replica go on', async () => {
+test('a rebuild that cannot be done says why, changes nothing, and lets the replica go on (slow)', async () => {
   await using cluster = await opened();
   await cluster.write('one');
   cluster.machineOf('b').words.push('stray');

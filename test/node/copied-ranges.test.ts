@@ -46,7 +46,7 @@ async function crashAndCompare(cluster: CounterCluster, nodeIds: readonly string
   await cluster.check(20 * electionMs);
 }
 
-test('both halves of a split take writes before a snapshot is stored, and keep them when all nodes crash', async () => {
+test('both halves of a split take writes before a snapshot is stored, and keep them when all nodes crash (slow)', async () => {
   await using cluster = await copyingCluster();
   await beginWithoutSnapshots(cluster, () => cluster.node('a').splitPartition(1));
   await cluster.countAll('b');
@@ -57,7 +57,7 @@ for (const [targetId, sourceId] of [
   [1, 2],
   [2, 1],
 ] as const) {
-  test(`so does the merge of partition ${sourceId} into ${targetId}`, async () => {
+  test(`so does the merge of partition ${sourceId} into ${targetId} (slow)`, async () => {
     await using cluster = await copyingCluster({ partitions: 2 });
     await beginWithoutSnapshots(cluster, () =>
       cluster.node('a').mergePartitions(targetId, sourceId),
@@ -68,7 +68,7 @@ for (const [targetId, sourceId] of [
   });
 }
 
-test('a change ends by itself once the disks take snapshots again', async () => {
+test('a change ends by itself once the disks take snapshots again (slow)', async () => {
   await using cluster = await copyingCluster();
   await beginWithoutSnapshots(cluster, () => cluster.node('a').splitPartition(1));
   await cluster.run(3 * electionMs);
@@ -77,7 +77,7 @@ test('a change ends by itself once the disks take snapshots again', async () => 
   await cluster.check();
 });
 
-test('a node that stores nothing of several splits and a merge starts from its logs', async () => {
+test('a node that stores nothing of several splits and a merge starts from its logs (slow)', async () => {
   await using cluster = await copyingCluster();
   const node = cluster.node('a');
   cluster.seat('c').disk.snapshotState = 'full';
@@ -109,7 +109,7 @@ const threats: Record<string, (cluster: CounterCluster) => Promise<unknown>> = {
 };
 
 for (const [name, threaten] of Object.entries(threats)) {
-  test(`the source keeps its split through ${name} while the new replica has stored nothing`, async () => {
+  test(`the source keeps its split through ${name} while the new replica has stored nothing (slow)`, async () => {
     let stuck: object = { snapshot: () => new Promise(() => {}) };
     await using cluster = await copyingCluster({}, (nodeId, id) =>
       nodeId === 'c' && id === 2 ? stuck : {},
@@ -143,7 +143,7 @@ test('sessions follow their keys through a split and a merge in memory', async (
   }
 });
 
-test('while the way back to an earlier release is held, a range moves only once it is stored', async () => {
+test('while the way back to an earlier release is held, a range moves only once it is stored (slow)', async () => {
   for (const kind of ['split', 'merge']) {
     await using cluster = await copyingCluster(
       { partitions: 2, settings: { holdGeneration: 4 } },
@@ -163,7 +163,7 @@ test('while the way back to an earlier release is held, a range moves only once 
   }
 });
 
-test('a borrowed base opens without copyRange; a full disk then fails the start instead of blocking it', async () => {
+test('a borrowed base opens without copyRange; a full disk then fails the start instead of blocking it (slow)', async () => {
   let changes = {};
   await using cluster = await copyingCluster({}, () => changes);
   const { disk } = cluster.seat('c');
@@ -190,7 +190,7 @@ test('when a replica stops before it has stored its range, its source stops too'
     assert.match(cluster.node('c').status().partitions[id]?.stopped ?? '', /failed in copyRange/);
 });
 
-test('a hold keeps the log of a merged source whose snapshot was refused at first', async () => {
+test('a hold keeps the log of a merged source whose snapshot was refused at first (slow)', async () => {
   await using cluster = await copyingCluster({ partitions: 2 });
   const [node, { disk }] = [cluster.node('c'), cluster.seat('c')];
   const released: number[] = [];
@@ -207,7 +207,7 @@ test('a hold keeps the log of a merged source whose snapshot was refused at firs
   assert.deepEqual(released, [2]);
 });
 
-test('the leader that appended a split leads both halves in its term, but not after a restart', async () => {
+test('the leader that appended a split leads both halves in its term, but not after a restart (slow)', async () => {
   await using cluster = await copyingCluster();
   const termOf = (id: number): number => cluster.node('b').status().partitions[id]?.term ?? 0;
   const term = termOf(1);

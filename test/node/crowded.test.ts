@@ -25,7 +25,7 @@ function holdFrames(seat: Seat): () => void {
   };
 }
 
-test('campaigns are paced, a waiting caller goes first, and the log sums the elections up', async () => {
+test('campaigns are paced, a waiting caller goes first, and the log sums the elections up (slow)', async () => {
   const count = 6 * campaignsMax;
   await using cluster = nodeCluster({
     nodes: 1,
@@ -56,7 +56,7 @@ test('campaigns are paced, a waiting caller goes first, and the log sums the ele
   );
 });
 
-test('campaigns that cross split no vote, and a node that returns gets entries that the leader has freed', async () => {
+test('campaigns that cross split no vote, and a node that returns gets entries that the leader has freed (slow)', async () => {
   await using cluster = nodeCluster({ partitions });
   await cluster.openAll();
   await cluster.drive(cluster.node('a').replicate(7, 'put', text('before')));
@@ -90,7 +90,7 @@ test('a crowded node campaigns from its first tick on, and slowly while it hears
   assert.equal(campaigning.length, 3 * lonelyCampaignsMax);
 });
 
-test('a silent node is replaced soon after one election timeout, and the partitions that it followed sleep on', async () => {
+test('a silent node is replaced soon after one election timeout, and the partitions that it followed sleep on (slow)', async () => {
   await using cluster = nodeCluster({ partitions });
   await cluster.openAll();
   await assertSettles(cluster);
@@ -104,7 +104,7 @@ test('a silent node is replaced soon after one election timeout, and the partiti
   await assertSettles(cluster);
 });
 
-test('a node that closes hands its leaderships over in portions', async () => {
+test('a node that closes hands its leaderships over in portions (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 2, partitions: transfersMax + 10 });
   await cluster.drive(
     Promise.all([cluster.begin('a'), cluster.begin('b', { electionPriority: 0 })]),
@@ -119,7 +119,7 @@ test('a node that closes hands its leaderships over in portions', async () => {
   assert.equal(ledCount(), node.partitionIds().length);
 });
 
-test('a start keeps and restores the snapshots of all partitions', async () => {
+test('a start keeps and restores the snapshots of all partitions (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, partitions });
   await cluster.openAll();
   const node = cluster.node('a');

@@ -81,7 +81,7 @@ async function pauseAll(cluster: NodeCluster, ms: number): Promise<void> {
   await cluster.run(6 * electionMs);
 }
 
-test('a cluster that is busy, splits, merges and moves a leader has no findings at any moment', async () => {
+test('a cluster that is busy, splits, merges and moves a leader has no findings at any moment (slow)', async () => {
   await using cluster = await running({ machine: splittable });
   for (const { disk } of cluster.seats.values()) disk.latencyMs = 30;
   const node = cluster.node('a');
@@ -103,7 +103,7 @@ test('a cluster that is busy, splits, merges and moves a leader has no findings 
   await cluster.drive(Promise.all([changes, ...writes]));
 });
 
-test('asking wakes none of more partitions than a page holds, and their lost quorum is one finding', async () => {
+test('asking wakes none of more partitions than a page holds, and their lost quorum is one finding (slow)', async () => {
   await using cluster = await running({ partitions: pagePartitionsMax, machine: undefined });
   await cluster.run(5 * electionMs);
   const node = cluster.node('b');
@@ -195,7 +195,7 @@ test('voters that hear each other and elect nobody are found, but not during a u
   await assertFound(cluster, 'a', ['no-leader']);
 });
 
-test('full disks are named, and a write waits for them once they are a majority', async () => {
+test('full disks are named, and a write waits for them once they are a majority (slow)', async () => {
   await using cluster = await running();
   cluster.seat('c').disk.fill();
   await write(cluster, 1, 6 * electionMs);
@@ -211,7 +211,7 @@ test('full disks are named, and a write waits for them once they are a majority'
   await waiting;
 });
 
-test('a disk is slow after several slow syncs and until fast ones follow; one that hangs leaves its replica behind', async () => {
+test('a disk is slow after several slow syncs and until fast ones follow; one that hangs leaves its replica behind (slow)', async () => {
   await using cluster = await running();
   const { disk } = cluster.seat('c');
   disk.latencyMs = 120;
@@ -232,7 +232,7 @@ test('a disk is slow after several slow syncs and until fast ones follow; one th
   await assertClears(cluster);
 });
 
-test('a node that stood still says so for a while, and accuses neither its disk nor its peers', async () => {
+test('a node that stood still says so for a while, and accuses neither its disk nor its peers (slow)', async () => {
   await using cluster = await running({ settings: { tickMs: 200 } });
   const { clock, disk } = cluster.seat('c');
   disk.latencyMs = 5;
@@ -288,7 +288,7 @@ test('the node whose clock is off is blamed by all, until it is corrected; of tw
   await assertFound(cluster, 'ac', ['node-unreachable b', 'clock-off', 'clock-jumped c']);
 });
 
-test('an emptied directory is named on both sides until the readmission', async () => {
+test('an emptied directory is named on both sides until the readmission (slow)', async () => {
   await using cluster = await running();
   await cluster.crash('c');
   await cluster.seat('c').disk.wipe();
@@ -302,7 +302,7 @@ test('an emptied directory is named on both sides until the readmission', async 
   await assertClears(cluster);
 });
 
-test('an older copy of a directory is named on both sides', async () => {
+test('an older copy of a directory is named on both sides (slow)', async () => {
   await using cluster = await running();
   const putBack = cluster.seat('c').disk.image();
   await cluster.restart('c');
@@ -369,7 +369,7 @@ test('a long log names the hold that keeps it, also on a follower', async () => 
   await assertClears(cluster);
 });
 
-test('a split that cannot go on is named with its obstacle', async () => {
+test('a split that cannot go on is named with its obstacle (slow)', async () => {
   await using cluster = await running({ machine: splittable });
   await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
   cluster.seat('c').disk.fill();

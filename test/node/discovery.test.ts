@@ -73,7 +73,7 @@ test('members that are named by id form their cluster when all have found each o
   assert.equal(rosterOf(cluster, 'a'), 'a=127.0.0.1:1 b=127.0.0.1:2 c=127.0.0.1:3');
 });
 
-test('one that is found and not named is no voter, whatever it believes itself', async () => {
+test('one that is found and not named is no voter, whatever it believes itself (slow)', async () => {
   const nodes = strangers();
   await using cluster = nodes.cluster;
   for (const nodeId of members) await openAlone(nodes, nodeId);

@@ -45,7 +45,7 @@ async function present(cluster: NodeCluster, names = keys): Promise<string[]> {
   return names.filter((_, at) => states[at]?.stored !== undefined);
 }
 
-test('watchers with and without a replica see each expiry, and no renewal wakes them', async (t) => {
+test('watchers with and without a replica see each expiry, and no renewal wakes them (slow)', async (t) => {
   await using cluster = await sweptCluster({ nodes: 4 });
   await cluster.drive(cluster.node('a').setMembers({ d: 'none' }, { partitions: [1, 2] }));
   const readers = [(await cluster.watch('b')).flow(), (await cluster.watch('d')).flow()];
@@ -70,7 +70,7 @@ test('watchers with and without a replica see each expiry, and no renewal wakes 
   for (const seen of expired()) assert.deepEqual(seen, [...keys, 'timed']);
 });
 
-test('lifetimes and leases hold through splits, merges, and a restart from snapshots', async () => {
+test('lifetimes and leases hold through splits, merges, and a restart from snapshots (slow)', async () => {
   await using cluster = await sweptCluster({ settings: { trailingEntries: 0 } });
   const timed = keys.map((key) => `timed-${key}`);
   await write(cluster, { kind: 'grant', lease, ttlMs: 3_000 });
@@ -115,7 +115,7 @@ test('an outage that is longer than a lease ends it', async () => {
   assert.deepEqual(await present(cluster), []);
 });
 
-test('a lease without a quorum keeps its keys, and holds up no other lease', async () => {
+test('a lease without a quorum keeps its keys, and holds up no other lease (slow)', async () => {
   await using cluster = await sweptCluster();
   const node = cluster.node('a');
   const homeId = node.partitionOf(lease);
@@ -139,7 +139,7 @@ test('a lease without a quorum keeps its keys, and holds up no other lease', asy
   assert.deepEqual(await present(cluster, [stuck]), []);
 });
 
-test('a sweep reaches every lease of several pages', async () => {
+test('a sweep reaches every lease of several pages (slow)', async () => {
   await using cluster = await sweptCluster({ nodes: 1 });
   const node = cluster.node('a');
   const ids = Array.from({ length: answeredKeysMax + 9 }, (_, at) => `${at}`.padStart(32, '0'));
@@ -156,7 +156,7 @@ test('a sweep reaches every lease of several pages', async () => {
   assert.deepEqual(await present(cluster, ids), [kept]);
 });
 
-test('other writes come between the steps when many keys are due', async () => {
+test('other writes come between the steps when many keys are due (slow)', async () => {
   await using cluster = await sweptCluster({ nodes: 1, partitions: 1 });
   const many = Array.from({ length: 2 * firedMax + 1 }, (_, at) => `many-${at}`);
   await put(cluster, many, { kind: 'ttl', ttlMs: 1_000 });
@@ -175,7 +175,7 @@ test('other writes come between the steps when many keys are due', async () => {
   assert.notEqual(changed.at(-1), 'between');
 });
 
-test('while memory is full, leases are renewed, and expiry makes room', async () => {
+test('while memory is full, leases are renewed, and expiry makes room (slow)', async () => {
   await using cluster = await sweptCluster({ partitions: 1, settings: { quotaBytes: 100_000 } });
   await write(cluster, { kind: 'grant', lease, ttlMs: 1_000 });
   await put(cluster, ['leased'], leased);
@@ -189,7 +189,7 @@ test('while memory is full, leases are renewed, and expiry makes room', async ()
   await put(cluster, ['more']);
 });
 
-test('a restored backup keeps the times of its keys', async (t) => {
+test('a restored backup keeps the times of its keys (slow)', async (t) => {
   await using cluster = await sweptCluster();
   await put(cluster, keys, { kind: 'ttl', ttlMs: 1_000 });
   await put(cluster, ['late'], { kind: 'ttl', ttlMs: 60_000 });
@@ -202,7 +202,7 @@ test('a restored backup keeps the times of its keys', async (t) => {
   assert.deepEqual((await next.drive(queryKey(next.node('a'), 'late', {}))).stored, stored);
 });
 
-test('a restored lease keeps its keys while it is renewed, and one that is over loses them', async (t) => {
+test('a restored lease keeps its keys while it is renewed, and one that is over loses them (slow)', async (t) => {
   await using cluster = await sweptCluster({ nodes: 1 });
   const [over, lost] = ['b'.repeat(32), keys.map((key) => `lost-${key}`)];
   await write(cluster, { kind: 'grant', lease, ttlMs: 3_000 });

@@ -24,7 +24,7 @@ function versionsOn(cluster: WatchCluster, nodeId: string): unknown[] {
   return partitions.filter(({ partitionId }) => partitionId > 0).map((each) => each.machineVersion);
 }
 
-test('a partition switches at its first extended command, and stays so through splits, merges and restarts', async () => {
+test('a partition switches at its first extended command, and stays so through splits, merges and restarts (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 2 });
   const node = cluster.node('a');
   const key = ['a', 'b', 'c', 'd'].find((each) => node.partitionOf(each) === 2) ?? '';
@@ -80,7 +80,7 @@ test('golden bytes: a transaction and the delete of a range', () => {
   assert.equal(hexOf(range), '020101610001016209');
 });
 
-test('a watch has no revision inside an entry, even if the entry is larger than a page', async () => {
+test('a watch has no revision inside an entry, even if the entry is larger than a page (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 1 });
   const keys = Array.from({ length: transactionItemsMax }, (_, at) => `key-${at}`);
   for (const value of ['1', '2', '3']) await putAll(cluster, keys, value.repeat(1_500));
@@ -100,7 +100,7 @@ for (const [targetId, sourceId] of [
   [1, 2],
   [2, 1],
 ] as const) {
-  test(`a watch from before a merge into partition ${targetId} gets the later entries whole`, async () => {
+  test(`a watch from before a merge into partition ${targetId} gets the later entries whole (slow)`, async () => {
     await using cluster = await watchCluster({ partitions: 2 });
     const keys = Array.from({ length: 16 }, (_, at) => `key-${at}`);
     await cluster.writeAll(keys, 'apart');

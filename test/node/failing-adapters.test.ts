@@ -209,7 +209,7 @@ test('figures that a log store does not give are those that it gave last', async
   assert.deepEqual(events.map(adapterOf).filter(Boolean), ['wal.stats']);
 });
 
-test('a frame at which a transport throws is lost: its callers are told, the others go on, and it is logged once', async () => {
+test('a frame at which a transport throws is lost: its callers are told, the others go on, and it is logged once (slow)', async () => {
   for (const manner of ['throws', 'rejects'] as const) {
     await using cluster = nodeCluster();
     let isBroken = false;

@@ -22,7 +22,7 @@ test('the failure of a node is noticed once per node, not once per partition', a
   }
 });
 
-test('a node that was paused accuses no peer and asks for no vote', async () => {
+test('a node that was paused accuses no peer and asks for no vote (slow)', async () => {
   await using cluster = nodeCluster({ partitions });
   await cluster.openAll();
   for (let id = 0; id <= partitions; id++) await cluster.makeLeader('a', id);

@@ -105,7 +105,7 @@ test('entries that a snapshot has skipped come from a peer, or are reported', as
   assert.deepEqual([served, late], [['1', '2', '3'], ['ENTRIES_COMPACTED']]);
 });
 
-test('a replica that has missed its removal lets no feed wait for compacted entries', async () => {
+test('a replica that has missed its removal lets no feed wait for compacted entries (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, settings: { trailingEntries: 0 } });
   await cluster.makeLeader('a');
   await write(cluster, ['1']);
@@ -120,7 +120,7 @@ test('a replica that has missed its removal lets no feed wait for compacted entr
   assert.deepEqual(feeds, [['ENTRIES_COMPACTED'], ['ENTRIES_COMPACTED']]);
 });
 
-test('a feed outlives its replica and its next source, and does not delay closing', async (t) => {
+test('a feed outlives its replica and its next source, and does not delay closing (slow)', async (t) => {
   await using cluster = await counterCluster({ nodes: 4 });
   await cluster.makeLeader('a');
   const answers = t.mock.method(pageTopic, 'answer');
@@ -138,7 +138,7 @@ test('a feed outlives its replica and its next source, and does not delay closin
   assert.deepEqual(seen, ['1', '2', '3', 'NODE_CLOSED']);
 });
 
-test('a feed without a leader waits, or fails after its time-out; an idle one does not', async () => {
+test('a feed without a leader waits, or fails after its time-out; an idle one does not (slow)', async () => {
   await using cluster = await counterCluster();
   await cluster.makeLeader('a');
   const idle = follow(cluster.node('b'), 1, { timeoutMs: electionMs });
@@ -171,7 +171,7 @@ test('feeds tell where keys go at a split and a merge', async () => {
   assert.deepEqual(unaware, ['KEYS_MOVED']);
 });
 
-test('the log of a merged partition stays while it is held, and for a time after it was read', async () => {
+test('the log of a merged partition stays while it is held, and for a time after it was read (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 2, partitions: 2 });
   const node = cluster.node('a');
   const keptMs = feedLimits.keptElections * electionMs;

@@ -37,7 +37,7 @@ for (const [kind, [whole, keyed]] of Object.entries(states)) {
   });
   const held = { holdVersions: { stateMachine: 1 } };
 
-  test(`a partition is split only after the switch, and its timers get keys, in ${kind}`, async () => {
+  test(`a partition is split only after the switch, and its timers get keys, in ${kind} (slow)`, async () => {
     await using cluster = nodeCluster({ settings: { stateMachine: v1 } });
     await cluster.openAll();
     await cluster.drive(Promise.all(keys.map((id) => cluster.node('a').service(v1).set(id))));

@@ -58,7 +58,7 @@ test('two nodes wait for the third, one known address is enough, and a late node
   await formed(cluster);
 });
 
-test('two halves of six nodes that know of each other form no cluster until they meet', async () => {
+test('two halves of six nodes that know of each other form no cluster until they meet (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 6 });
   cluster.isolate(['a', 'b', 'c'], 'cut');
   begin(cluster, 'abcdef', 'abcdef');
@@ -146,7 +146,7 @@ async function proposeAndCrash(
   cluster.network.heal();
 }
 
-test('the node through which the others met joins the cluster that they formed without it', async () => {
+test('the node through which the others met joins the cluster that they formed without it (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   await formWithoutA(cluster);
   begin(cluster, 'a', 'a');
@@ -173,7 +173,7 @@ test('a node that missed the decision asks the members of the record that it has
   await formed(cluster);
 });
 
-test('members do not draw in a node for another cluster at an address that they still list', async () => {
+test('members do not draw in a node for another cluster at an address that they still list (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 5 });
   await formWithoutA(cluster);
   for (const options of [

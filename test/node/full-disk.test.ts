@@ -133,7 +133,7 @@ test('writes that wait for the disk when it turns out to be full are refused', a
   assert.deepEqual(textsOf(cluster, 'a'), ['first']);
 });
 
-test('a leader whose disk is full gives leadership to a node that has room, and catches up when it has some', async () => {
+test('a leader whose disk is full gives leadership to a node that has room, and catches up when it has some (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -163,7 +163,7 @@ test('a leader whose disk is full gives leadership to a node that has room, and 
   assert.deepEqual(textsOf(cluster, 'a'), ['first', 'second']);
 });
 
-test('a leader offers leadership to one after the other until one that has room takes it', async () => {
+test('a leader offers leadership to one after the other until one that has room takes it (slow)', async () => {
   for (const full of ['b', 'c', 'd', 'e']) {
     await using cluster = nodeCluster({ nodes: 5 });
     await cluster.openAll();
@@ -182,7 +182,7 @@ test('a leader offers leadership to one after the other until one that has room 
   }
 });
 
-test('when all disks are full the leader stays, serves reads and refuses writes', async () => {
+test('when all disks are full the leader stays, serves reads and refuses writes (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -208,7 +208,7 @@ test('when all disks are full the leader stays, serves reads and refuses writes'
   for (const nodeId of cluster.nodeIds) assert.deepEqual(textsOf(cluster, nodeId), ['first']);
 });
 
-test('a follower whose disk is full takes no entries, neither votes nor campaigns, and keeps its queue short', async () => {
+test('a follower whose disk is full takes no entries, neither votes nor campaigns, and keeps its queue short (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -231,7 +231,7 @@ test('a follower whose disk is full takes no entries, neither votes nor campaign
   assert.equal(textsOf(cluster, 'c').length, 100);
 });
 
-test('a disk that does not answer for hours lets no queue grow without bound', async () => {
+test('a disk that does not answer for hours lets no queue grow without bound (slow)', async () => {
   await using cluster = nodeCluster({ settings: { inflightMessagesMax: 1 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

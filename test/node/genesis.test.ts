@@ -15,7 +15,7 @@ import { electionMs, nodeCluster, testSettings, text } from '../support/node-clu
 const state = (cluster: ReturnType<typeof nodeCluster>, nodeId: string): string =>
   cluster.node(nodeId).status().state;
 
-test('a cluster forms only when all of its first members have accepted', async () => {
+test('a cluster forms only when all of its first members have accepted (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.open('a');
   await cluster.open('b');
@@ -80,7 +80,7 @@ test('nodes with different numbers of partitions refuse each other', async () =>
   for (const nodeId of cluster.nodeIds) assert.equal(state(cluster, nodeId), 'forming');
 });
 
-test('a mistake in the options of first members is mended by starting them again', async () => {
+test('a mistake in the options of first members is mended by starting them again (slow)', async () => {
   const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
   for (const mistake of [
     { partitions: 2 },
@@ -105,7 +105,7 @@ test('a mistake in the options of first members is mended by starting them again
   }
 });
 
-test('a node may crash at any moment of the forming, and the cluster forms when it is back', async () => {
+test('a node may crash at any moment of the forming, and the cluster forms when it is back (slow)', async () => {
   for (let moment = 0; moment < 12; moment++) {
     await using cluster = nodeCluster({ seed: moment + 1 });
     await cluster.open('a');
@@ -195,7 +195,7 @@ test('an emptied node that does not know the list of then is told it', async () 
   await cluster.until(() => told.status().state === 'refused', 'it may be readmitted');
 });
 
-test('a node whose disk was emptied counts neither as a voter nor as a copy', async () => {
+test('a node whose disk was emptied counts neither as a voter nor as a copy (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -215,7 +215,7 @@ test('a node whose disk was emptied counts neither as a voter nor as a copy', as
   assert.equal(state(cluster, 'c'), 'forming');
 });
 
-test('two emptied disks of three do not make a new cluster', async () => {
+test('two emptied disks of three do not make a new cluster (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();

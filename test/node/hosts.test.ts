@@ -8,7 +8,7 @@ import { balanced, explained, hasty, placesOf } from '../support/balanced-cluste
 import { joinAll, joinsEnd, membersOf, through } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { electionMs } from '../support/node-cluster.ts';
-import { onlyInSoak, seedsOf } from '../support/test-size.ts';
+import { seedsOf } from '../support/test-size.ts';
 
 type Hosts = Readonly<Record<string, string>>;
 
@@ -75,7 +75,7 @@ function hostsOf(cluster: Hosted, hosts: Hosts): string[] {
   return placesOf(cluster).map((place) => place.split('/').map(named).join('/'));
 }
 
-test('joins, the balancer, splits, merges and removals never give a host two voters', async () => {
+test('joins, the balancer, splits, merges and removals never give a host two voters (slow)', async () => {
   for (const seed of seedsOf(1, 40)) {
     const random = seededRandom(seed);
     const replicationFactor = seed % 2 === 1 ? 3 : 0;
@@ -126,7 +126,7 @@ test('a second vote on a host is refused, and so is a learner beside a voter', a
   assert.deepEqual(cluster.crowded, []);
 });
 
-test('a host of learners follows each partition once', async () => {
+test('a host of learners follows each partition once (slow)', async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'w', e: 'w' };
   await using cluster = await hosted(hosts, { partitions: 2, settings: hasty });
   await cluster.join('de', { joinAs: 'learner' });
@@ -135,7 +135,7 @@ test('a host of learners follows each partition once', async () => {
   assert.deepEqual(hostsOf(cluster, hosts), Array(3).fill('xyz/w'));
 });
 
-test('first members that share hosts give up their second votes', async () => {
+test('first members that share hosts give up their second votes (slow)', async () => {
   const hosts = { a: 'x', b: 'x', c: 'y', d: 'y', e: 'z' };
   await using cluster = await hosted(hosts, { firstMembers: 5, partitions: 2, settings: hasty });
   assert.deepEqual((await balanced(cluster)).problems, []);
@@ -143,7 +143,7 @@ test('first members that share hosts give up their second votes', async () => {
   assert.match(membersOf(cluster)[0] ?? '', /^[ab][cd]e\/..$/);
 });
 
-test('nodes that all name one host keep three copies, and the report says so', async () => {
+test('nodes that all name one host keep three copies, and the report says so (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, firstMembers: 3, settings: hasty });
   for (const nodeId of 'abc') await cluster.restart(nodeId, { host: 'x' });
   await cluster.run(5 * electionMs);
@@ -162,7 +162,7 @@ test('nodes that all name one host keep three copies, and the report says so', a
   assert.match(later, /partitions 0, 1: host x has 2 of 3 voters/);
 });
 
-test('the replicas of a lost node go to another node of its host', onlyInSoak, async () => {
+test('the replicas of a lost node go to another node of its host (slow)', async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'z' };
   await using cluster = await hosted(hosts, { partitions: 2, settings: { ...hasty, tickMs: 50 } });
   await cluster.join('d');

@@ -35,7 +35,7 @@ async function running(nodes = 4, firstMembers = 3): Promise<NodeCluster> {
   return cluster;
 }
 
-test('a cluster grows from one node to five under writes, by log and by snapshot', async () => {
+test('a cluster grows from one node to five under writes, by log and by snapshot (slow)', async () => {
   await using cluster = await running(5, 1);
   const phases: string[] = [];
   cluster.node('a').on('rosterChanged', ({ members }) => {
@@ -70,7 +70,7 @@ test('a node takes writes and reads as soon as it is open', async () => {
   );
 });
 
-test('a node has no vote until it has caught up', async () => {
+test('a node has no vote until it has caught up (slow)', async () => {
   await using cluster = await running();
   cluster.network.dropWhen(
     ({ to, frame }) =>
@@ -91,7 +91,7 @@ test('a node has no vote until it has caught up', async () => {
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/', 'abcd/']);
 });
 
-test('a node that joins as a learner or without replicas stays so, also after a restart', async () => {
+test('a node that joins as a learner or without replicas stays so, also after a restart (slow)', async () => {
   await using cluster = await running(5);
   await joinAll(cluster, 'd', { joinAs: 'learner' });
   const discovery = staticDiscovery(through(cluster, 'ce').join);
@@ -102,7 +102,7 @@ test('a node that joins as a learner or without replicas stays so, also after a 
   assert.deepEqual(membersOf(cluster), ['abc/d', 'abc/d', 'abc/d']);
 });
 
-test('a join is finished after a crash of all nodes at any moment, and admits the node once', async () => {
+test('a join is finished after a crash of all nodes at any moment, and admits the node once (slow)', async () => {
   for (const crashMs of [0, 1, 5, 20, 30, 60, 70, 80, 100, 130, 170]) {
     await using cluster = await running();
     cluster.begin('d', through(cluster, 'a')).catch(() => {});
@@ -115,7 +115,7 @@ test('a join is finished after a crash of all nodes at any moment, and admits th
   }
 });
 
-test('a node that cannot join is told why, and is not admitted', async () => {
+test('a node that cannot join is told why, and is not admitted (slow)', async () => {
   await using cluster = await running(5);
   await cluster.open('e', { bootstrapExpect: 1 });
   const withoutAsk = cluster.network.transport();
@@ -144,7 +144,7 @@ test('a node that cannot join is told why, and is not admitted', async () => {
   await joinAll(cluster, 'd');
 });
 
-test('a member admits eight nodes at a time, and the others afterwards', async () => {
+test('a member admits eight nodes at a time, and the others afterwards (slow)', async () => {
   await using cluster = await running(3);
   const reasons = new Set<unknown>();
   cluster.isolate(['b']);
@@ -186,7 +186,7 @@ test('a lone node with the data of another cluster does not pretend to have join
   assert.match(node.status().failure ?? '', /to join that one, start with an empty directory/);
 });
 
-test('a member that asks to join with an emptied disk waits for its readmission', async () => {
+test('a member that asks to join with an emptied disk waits for its readmission (slow)', async () => {
   await using cluster = await running();
   await joinAll(cluster, 'd');
   assert.equal(
@@ -253,7 +253,7 @@ test('nodes join and leave only when the last member was upgraded', async () => 
   assert.equal(rosterOf(cluster, 'd'), 'a b c d');
 });
 
-test('new addresses are committed, and known after a restart of all nodes with the first list', async () => {
+test('new addresses are committed, and known after a restart of all nodes with the first list (slow)', async () => {
   await using cluster = await running(3);
   const moved = (port: number) => ({ listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${port}` });
   await cluster.restart('b', moved(12));
@@ -287,7 +287,7 @@ test('nodes that have all moved find each other by a discovery that knows only a
   );
 });
 
-test('members remember across restarts that a node went back to an earlier version', async () => {
+test('members remember across restarts that a node went back to an earlier version (slow)', async () => {
   await using cluster = await running();
   await cluster.restart('c', { transport: withoutRoster(cluster.network.transport()) });
   await cluster.run(electionMs);

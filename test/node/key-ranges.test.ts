@@ -34,7 +34,7 @@ async function keysIn(cluster: WatchCluster): Promise<string[]> {
   return entries.map(({ key }) => key);
 }
 
-test('a transaction that races with a split writes all its keys or none', async () => {
+test('a transaction that races with a split writes all its keys or none (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 1 });
   const node = cluster.node('b');
   await cluster.drive(putAll(node, ['first']));
@@ -67,7 +67,7 @@ test('a repetition gets its first result after a split has separated its keys, a
   assert.ok(!(await cluster.drive(putAll(other, keys, { idempotencyKey: 'two' }))).repeated);
 });
 
-test('a delete misses no key during splits and merges, and its late repetition deletes nothing', async () => {
+test('a delete misses no key during splits and merges, and its late repetition deletes nothing (slow)', async () => {
   await using cluster = await watchCluster({ nodes: 4, partitions: 1 });
   const [node, outside] = [cluster.node('a'), cluster.node('d')];
   await cluster.drive(node.setMembers({ d: 'none' }, { partitions: [1] }));
@@ -85,7 +85,7 @@ test('a delete misses no key during splits and merges, and its late repetition d
   assert.deepEqual(await keysIn(cluster), ['key-0000', ...numbered(9, 'key-1'), 'key-5999']);
 });
 
-test('a delete that has used up its steps says where to continue', async () => {
+test('a delete that has used up its steps says where to continue (slow)', async () => {
   await using cluster = await watchCluster({ nodes: 1, partitions: deleteStepsMax.repeatable + 4 });
   await cluster.writeAll(numbered(100), 'x');
   const remove = (cursor: number | undefined, sequence: number) =>
@@ -97,7 +97,7 @@ test('a delete that has used up its steps says where to continue', async () => {
   assert.deepEqual(await remove(cursor, 2), { deleted: 100 - deleted, cursor: undefined });
 });
 
-test('pages are full and in order, however unevenly keys and bytes are spread, and during a split', async () => {
+test('pages are full and in order, however unevenly keys and bytes are spread, and during a split (slow)', async () => {
   const settings = { keyRouting: 'prefix' } as const;
   await using cluster = await watchCluster({ nodes: 1, partitions: 6, settings });
   const node = cluster.node('a');

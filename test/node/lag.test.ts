@@ -26,7 +26,7 @@ import {
   nodeCluster,
   text,
 } from '../support/node-cluster.ts';
-import { onlyInSoak, sized } from '../support/test-size.ts';
+import { sized } from '../support/test-size.ts';
 import { changesIn, watchCluster } from '../support/watch-cluster.ts';
 
 interface Ward extends NodeCluster {
@@ -106,7 +106,7 @@ const consistencies: readonly ReadOptions[] = [
 const quickRoles = ['follower', 'learner', 'leader'];
 for (const [trouble, begin] of Object.entries(troubles)) {
   for (const role of sized([quickRoles.shift()], ['follower', 'learner', 'leader'])) {
-    test(`a ${role} with ${trouble} uses its peers or fails in time, and recovers`, async () => {
+    test(`a ${role} with ${trouble} uses its peers or fails in time, and recovers (slow)`, async () => {
       await using cluster = await ward();
       const sick = role === 'leader' ? 'a' : 'c';
       const node = cluster.node(sick);
@@ -237,7 +237,7 @@ test('load that slows all replicas alike makes none of them lag', async () => {
   assert.equal(await cluster.leader(), 'a');
 });
 
-test('nodes that each lag in another partition all stay ready', async () => {
+test('nodes that each lag in another partition all stay ready (slow)', async () => {
   await using cluster = await ward({ partitions: 3 });
   await load(cluster, 1, () => {});
   for (const place of ['a2', 'b3', 'c1']) cluster.hang(place);
@@ -246,21 +246,17 @@ test('nodes that each lag in another partition all stay ready', async () => {
   assert.equal(cluster.unready(), '');
 });
 
-test(
-  'a replica that is far behind but moves makes its node unready only after a while',
-  onlyInSoak,
-  async () => {
-    await using cluster = await ward();
-    cluster.seat('c').disk.latencyMs = 0.9 * electionMs;
-    cluster.delays.set('c', taking(cluster, 0.9 * electionMs));
-    let laggingCount = 0;
-    await load(cluster, 2 * lagLimits.lastingVerdicts, () => {
-      if (isLagging(cluster, 'c') && cluster.unready() === '') laggingCount += 1;
-    });
-    assert.ok(laggingCount >= 2 * lagLimits.lastingVerdicts, String(laggingCount));
-    assert.equal(cluster.unready(), 'c');
-  },
-);
+test('a replica that is far behind but moves makes its node unready only after a while (slow)', async () => {
+  await using cluster = await ward();
+  cluster.seat('c').disk.latencyMs = 0.9 * electionMs;
+  cluster.delays.set('c', taking(cluster, 0.9 * electionMs));
+  let laggingCount = 0;
+  await load(cluster, 2 * lagLimits.lastingVerdicts, () => {
+    if (isLagging(cluster, 'c') && cluster.unready() === '') laggingCount += 1;
+  });
+  assert.ok(laggingCount >= 2 * lagLimits.lastingVerdicts, String(laggingCount));
+  assert.equal(cluster.unready(), 'c');
+});
 
 test('nodes whose disks are all full stay ready, since they serve reads', async () => {
   await using cluster = await ward();
@@ -330,7 +326,7 @@ test('after a take whose answer is lost, the next one waits for a current state'
 });
 
 for (const [trouble, begin] of Object.entries(diskTroubles).slice(0, sized(1, 2))) {
-  test(`a watch at a node with ${trouble} goes on, also over a split`, async () => {
+  test(`a watch at a node with ${trouble} goes on, also over a split (slow)`, async () => {
     await using cluster = await watchCluster();
     await cluster.makeLeader('a');
     await cluster.makeLeader('a', 0);
@@ -345,7 +341,7 @@ for (const [trouble, begin] of Object.entries(diskTroubles).slice(0, sized(1, 2)
     assert.deepEqual(changesIn(reader.events), changesIn(cluster.written));
   });
 
-  test(`recipes work at a node with ${trouble}, from the call that meets it first`, async () => {
+  test(`recipes work at a node with ${trouble}, from the call that meets it first (slow)`, async () => {
     await using cluster = await ward({ settings: { stateMachine: recipeMachine } });
     const [a, c] = [recipesOf(cluster, 'a'), recipesOf(cluster, 'c')];
     const held = await cluster.drive(c.lock('l', { leaseMs: 1_200 }).acquire());

@@ -33,7 +33,7 @@ test('tickets and results that span several pieces of a snapshot survive a resta
     assert.ok(data.equals(result as Uint8Array));
 });
 
-test('a node has turns during a backup although its store and the receiver never wait', async () => {
+test('a node has turns during a backup although its store and the receiver never wait (slow)', async () => {
   const stateMachine = echo(new Uint8Array(4 * turnBytesMax));
   await using cluster = await opened({ nodes: 1, settings: { stateMachine } });
   await write(cluster, 'x');

@@ -229,7 +229,7 @@ test('a change of the leader is reported once, with its term', async () => {
   );
 });
 
-test('a late timer lets waiting input go first, so that nobody campaigns against a leader that is alive', async () => {
+test('a late timer lets waiting input go first, so that nobody campaigns against a leader that is alive (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -248,7 +248,7 @@ test('a late timer lets waiting input go first, so that nobody campaigns against
   assert.ok(cluster.seat('b').observed.some(({ name }) => name === 'timer-late'));
 });
 
-test('a follower that is late reads its heartbeats before it counts the tick that would be one too many', async () => {
+test('a follower that is late reads its heartbeats before it counts the tick that would be one too many (slow)', async () => {
   for (let seed = 1; seed <= 12; seed++) {
     await using cluster = nodeCluster({ seed, settings: { electionTicks: 3 } });
     await cluster.openAll();
@@ -276,7 +276,7 @@ test('a follower that is late reads its heartbeats before it counts the tick tha
   }
 });
 
-test('a leader that stood still gives leadership away and answers every waiting caller once', async () => {
+test('a leader that stood still gives leadership away and answers every waiting caller once (slow)', async () => {
   await using cluster = nodeCluster({ settings: { proposalTimeoutMs: 10 * electionMs } });
   await cluster.openAll();
   await cluster.makeLeader('a');

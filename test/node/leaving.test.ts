@@ -18,7 +18,7 @@ function stops(cluster: NodeCluster, nodeId: string): Promise<void> {
   return cluster.until(() => cluster.node(nodeId).status().state === 'removed', `${nodeId} stops`);
 }
 
-test('a leader leaves, its directory starts no node any more, and its name may join again', async () => {
+test('a leader leaves, its directory starts no node any more, and its name may join again (slow)', async () => {
   await using cluster = await running();
   await cluster.drive(cluster.node('a').leave());
   assert.equal(cluster.node('a').status().state, 'closed');
@@ -32,7 +32,7 @@ test('a leader leaves, its directory starts no node any more, and its name may j
   assert.deepEqual(cluster.node('a').status().partitions[1]?.confState.voters, [2, 3, 4]);
 });
 
-test('a list of the wanted nodes moves the cluster to others without an election timeout', async () => {
+test('a list of the wanted nodes moves the cluster to others without an election timeout (slow)', async () => {
   await using cluster = await running(6);
   await joinAll(cluster, 'd', { joinAs: 'learner' });
   await joinAll(cluster, 'ef', { joinAs: 'none' });
@@ -79,7 +79,7 @@ test('a node that was removed while it was down learns it, and changes no term',
   assert.deepEqual(cluster.node('a').status().partitions, partitions);
 });
 
-test('a node that was down while all others were replaced follows the new ones', async () => {
+test('a node that was down while all others were replaced follows the new ones (slow)', async () => {
   await using cluster = await running(5);
   await cluster.crash('c');
   await joinAll(cluster, 'de');
@@ -95,7 +95,7 @@ test('a node that was down while all others were replaced follows the new ones',
   );
 });
 
-test('a removal is finished by another node after a crash of all nodes at any moment', async () => {
+test('a removal is finished by another node after a crash of all nodes at any moment (slow)', async () => {
   for (let crashMs = 0; crashMs <= 100; crashMs += 10) {
     await using cluster = await running();
     cluster

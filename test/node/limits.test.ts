@@ -157,7 +157,7 @@ test('the queue is bounded in bytes', async () => {
   await cluster.drive(node.replicate(1, 'put', kilobyte));
 });
 
-test('the queue of a follower is bounded too: what it passed on counts until it is answered', async () => {
+test('the queue of a follower is bounded too: what it passed on counts until it is answered (slow)', async () => {
   await using cluster = nodeCluster({ settings: { queuedEntriesMax: 5 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

@@ -334,7 +334,7 @@ test('a snapshot of a machine that has more than its log knows to be committed g
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a snapshot for a peer that did not fit on the disk is not taken again at once', async () => {
+test('a snapshot for a peer that did not fit on the disk is not taken again at once (slow)', async () => {
   const { cluster, disk } = onDisk();
   await using _ = cluster;
   await cluster.openAll();
@@ -415,7 +415,7 @@ for (const missing of ['snapshot', 'restore'] as const) {
 }
 
 for (let seed = 1; seed <= 8; seed++) {
-  test(`machines on disks stay equal over power losses, checkpoints and snapshots (seed ${seed})`, async () => {
+  test(`machines on disks stay equal over power losses, checkpoints and snapshots (seed ${seed}) (slow)`, async () => {
     const random = seededRandom(seed);
     const { cluster, disk, losePower } = onDisk({ trailingEntries: random.below(4) });
     await using _ = cluster;

@@ -243,7 +243,7 @@ test('followers that have forgotten a leader elect another one that asks', async
   assert.ok(cluster.time.monotonicMs() - before <= 3 * electionMs);
 });
 
-test('a restart does not forget a change of the members: the old voters alone elect nobody any more', async () => {
+test('a restart does not forget a change of the members: the old voters alone elect nobody any more (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 5 });
   await cluster.openAll();
   await cluster.makeLeader('b');

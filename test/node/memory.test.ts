@@ -115,7 +115,7 @@ test('while one replica is full, every node refuses writes that add data, and al
   await cluster.drive(b.splitPartition(1));
 });
 
-test('a write that has taken effect can be repeated while memory is full', async () => {
+test('a write that has taken effect can be repeated while memory is full (slow)', async () => {
   await using cluster = await opened();
   const { index } = await cluster.drive(cluster.add('b', 1, { idempotencyKey: 'first' }));
   await cluster.set('c', { heapBytes: 80 * mib });
@@ -129,7 +129,7 @@ test('a write that has taken effect can be repeated while memory is full', async
   );
 });
 
-test('a quota holds for a typed state, and deletes end its refusal', async () => {
+test('a quota holds for a typed state, and deletes end its refusal (slow)', async () => {
   const notes = defineMachine({
     initial: (): string[] => [],
     apply: (texts, note: string) => void (note === '' ? texts.splice(0) : texts.push(note)),
@@ -188,7 +188,7 @@ test('a full node stops no partition of which it has no replica, and a move ends
   assert.equal(await cluster.outcome(cluster.add('a', 1)), 'MEMORY_FULL');
 });
 
-test('a partition that is created or split off on a full node refuses its first write', async () => {
+test('a partition that is created or split off on a full node refuses its first write (slow)', async () => {
   await using cluster = await opened({}, 2);
   const a = cluster.node('a');
   await cluster.drive(a.setMembers({ b: 'none' }, { partitions: [1] }));
@@ -212,7 +212,7 @@ test('a partition that is created or split off on a full node refuses its first 
   }
 });
 
-test('a full node tells at its next tick that it has got another replica', async () => {
+test('a full node tells at its next tick that it has got another replica (slow)', async () => {
   await using cluster = await opened({}, 2);
   await cluster.set('c', { heapBytes: 90 * mib });
   const place = (c: 'none' | 'learner') =>
@@ -227,7 +227,7 @@ test('a full node tells at its next tick that it has got another replica', async
   }
 });
 
-test('the refusal for a node that has gone or is silent ends', async () => {
+test('the refusal for a node that has gone or is silent ends (slow)', async () => {
   await using cluster = await opened();
   await cluster.set('c', { heapBytes: 90 * mib });
   cluster.isolate(['c']);
@@ -248,7 +248,7 @@ test('a burst of writes is refused before it has filled the heap', async () => {
   assert.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 10);
 });
 
-test('a burst of writes measures a heap with much room less often than one with little', async () => {
+test('a burst of writes measures a heap with much room less often than one with little (slow)', async () => {
   await using cluster = await opened();
   const readCountOf = async (reading: Partial<MemoryReading>): Promise<number> => {
     let count = 0;
@@ -319,7 +319,7 @@ test('many machines are asked for their sizes a few at a time, and all in the en
 });
 
 for (const stored of ['snapshot', 'log']) {
-  test(`a node whose ${stored} does not fit says at its start what it needs, and starts with that`, async () => {
+  test(`a node whose ${stored} does not fit says at its start what it needs, and starts with that (slow)`, async () => {
     await using cluster = await opened();
     for (let count = 0; count < 28; count++)
       await cluster.drive(cluster.node('a').replicate(1, 'add', new Uint8Array(mib / 4)));
@@ -338,7 +338,7 @@ for (const stored of ['snapshot', 'log']) {
   });
 }
 
-test('a replica that is sent a snapshot which does not fit stops, and refuses nothing', async () => {
+test('a replica that is sent a snapshot which does not fit stops, and refuses nothing (slow)', async () => {
   await using cluster = await opened({ trailingEntries: 0 });
   await cluster.close('c');
   for (let count = 0; count < 7; count++)

@@ -8,7 +8,7 @@ import type { Transport } from '../../src/ports/transport.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { codeOf, electionMs } from '../support/node-cluster.ts';
 
-test('a merge that is appended but lacks a quorum with its source gets one', async () => {
+test('a merge that is appended but lacks a quorum with its source gets one (slow)', async () => {
   const stored = Promise.withResolvers<void>();
   await using cluster = await counterCluster({ nodes: 4, partitions: 2 }, (machine, nodeId) => ({
     ...machine,
@@ -109,7 +109,7 @@ async function mergeEnds(scene: Scene): Promise<void> {
   await scene.countAll('b');
 }
 
-test('a merge ends although it keeps a new leader of its target from committing', async () => {
+test('a merge ends although it keeps a new leader of its target from committing (slow)', async () => {
   await using scene = await movedTarget({ b: 'none', c: 'none' });
   await appendMerge(scene);
   await scene.crash('a');
@@ -127,7 +127,7 @@ test('a merge and the removal of a voter that it needs do not wait for each othe
   assert.deepEqual((await scene.drive(removal)).removed, ['d']);
 });
 
-test('a merge settles although only a silent leader knew that it was committed', async () => {
+test('a merge settles although only a silent leader knew that it was committed (slow)', async () => {
   await using scene = await movedTarget({ c: 'none' });
   const { lastIndex } = targetOn(scene, 'a');
   scene.link.isCut = (peer) => peer === 'd' || targetOn(scene, 'a').commitIndex > lastIndex;

@@ -103,7 +103,7 @@ test('gauges show who leads, who is cut off, and by how much it lags', async () 
   assert.equal(measure(a, 'findings', 'c'), 1);
 });
 
-test('the number of series does not grow with the partitions, even if all are in trouble', async () => {
+test('the number of series does not grow with the partitions, even if all are in trouble (slow)', async () => {
   const seriesCount = async (partitions: number): Promise<number> => {
     await using cluster = await ledCluster({}, { nodes: 2, partitions });
     await cluster.run(5 * electionMs);

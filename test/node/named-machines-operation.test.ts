@@ -36,7 +36,7 @@ test('a backup is restored with its names, and with the options of the old clust
   await wal.close();
 });
 
-test('a recovery gives each machine its keys, also those of a merge that is replayed', async () => {
+test('a recovery gives each machine its keys, also those of a merge that is replayed (slow)', async () => {
   await using cluster = await filled();
   await cluster.drive(cluster.node('a').splitPartition(ones));
   // The survivor has the merge in its log, and cannot store the merged state.
@@ -72,7 +72,7 @@ test('a recovery gives each machine its keys, also those of a merge that is repl
   assert.equal(namesIn(fresh.node('a')), 'ones tens ones');
 });
 
-test('a node that has lost its disk is readmitted with the names of a later deployment', async () => {
+test('a node that has lost its disk is readmitted with the names of a later deployment (slow)', async () => {
   await using cluster = await namedCluster({ machines: { ones } });
   await cluster.drive(addToAll(cluster.node('a'), ones));
   await cluster.restart('a', settings);

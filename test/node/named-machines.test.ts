@@ -37,7 +37,7 @@ function complaintsOf(cluster: NodeCluster): string[] {
     .map(({ name }) => name);
 }
 
-test('each name gets its partitions once, none is unused, and the first calls wait for them', async () => {
+test('each name gets its partitions once, none is unused, and the first calls wait for them (slow)', async () => {
   const machines = { tens, ones, recipes: recipeMachine };
   await using cluster = await namedCluster({ machines }, { partitions: 2 });
   const [a, b] = [cluster.node('a'), cluster.node('b')];
@@ -121,7 +121,7 @@ test('a machine of bytes is made once for each replica, and sees plain hashes', 
   assert.deepEqual([ranges[0]?.fromHash, ranges[0]?.endHash], [7, hashEnd / 2]);
 });
 
-test('splits, merges, tickets and keyed calls stay within a machine, also after a restart', async () => {
+test('splits, merges, tickets and keyed calls stay within a machine, also after a restart (slow)', async () => {
   await using cluster = await namedCluster({ machines: { ones, tens } });
   const a = cluster.node('a');
   await cluster.drive(Promise.all([addToAll(a, ones), addToAll(a, tens)]));
@@ -149,7 +149,7 @@ test('splits, merges, tickets and keyed calls stay within a machine, also after 
   assert.equal(namesIn(cluster.node('b')), 'ones tens tens');
 });
 
-test('a partition that is ahead of the map, or has left it, keeps its machine at a restart', async () => {
+test('a partition that is ahead of the map, or has left it, keeps its machine at a restart (slow)', async () => {
   const made = new Set<number>();
   const tracked = (id: number) => {
     made.add(id);
@@ -223,7 +223,7 @@ test('a new name waits for the last node of the earlier deployment, and says so'
   assert.equal(namesIn(cluster.node('a')), 'ones tens');
 });
 
-test('a node without a name stops only those replicas, and loses nothing', async () => {
+test('a node without a name stops only those replicas, and loses nothing (slow)', async () => {
   const machines = { ones, tens };
   await using cluster = await namedCluster({ machines: { ones }, trailingEntries: 0 });
   await cluster.drive(addToAll(cluster.node('a'), ones));
@@ -248,7 +248,7 @@ test('a node without a name stops only those replicas, and loses nothing', async
   assert.deepEqual(await cluster.drive(countsOf(cluster.node('c'), tens)), [20]);
 });
 
-test('stateMachine becomes a name with its data, and cannot be left behind by mistake', async () => {
+test('stateMachine becomes a name with its data, and cannot be left behind by mistake (slow)', async () => {
   await using cluster = await namedCluster({}, { nodes: 4, firstMembers: 3 });
   const firstIds = ['a', 'b', 'c'];
   for (const nodeId of firstIds) await cluster.restart(nodeId, { stateMachine: ones });
@@ -293,7 +293,7 @@ test('a node that holds the data of stateMachine keeps the others from hiding it
   });
 });
 
-test('a renamed machine is refused, and an unused name can be removed', async (t) => {
+test('a renamed machine is refused, and an unused name can be removed (slow)', async (t) => {
   await using cluster = await namedCluster({ machines: { ones, tens } });
   await cluster.drive(addToAll(cluster.node('a'), tens));
   await assert.rejects(cluster.restart('a', { machines: { ones, dozens: tens } }), {

@@ -23,7 +23,7 @@ async function write(cluster: NodeCluster, values: readonly string[]): Promise<v
   }
 }
 
-test('an older copy and a member that was away cannot forget what was acknowledged without them', async () => {
+test('an older copy and a member that was away cannot forget what was acknowledged without them (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -70,7 +70,7 @@ test('an older copy and a member that was away cannot forget what was acknowledg
   assert.deepEqual(entriesOf(cluster, 'b'), ['early', 'one', 'two', 'three']);
 });
 
-test('an ordinary restart is never taken for an older copy, and the newest directory is welcome again', async () => {
+test('an ordinary restart is never taken for an older copy, and the newest directory is welcome again (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();
@@ -99,7 +99,7 @@ test('an ordinary restart is never taken for an older copy, and the newest direc
   assert.equal(b.status().state, 'running');
 });
 
-test('an image of a running node is older too: its leader knows what the node had acknowledged', async () => {
+test('an image of a running node is older too: its leader knows what the node had acknowledged (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -129,7 +129,7 @@ test('an image of a running node is older too: its leader knows what the node ha
 
 for (const isLossy of [false, true]) {
   const when = isLossy ? 'also when the first messages are lost' : 'when the leader is gone';
-  test(`a member that was behind recognises the image of a running node, ${when}`, async () => {
+  test(`a member that was behind recognises the image of a running node, ${when} (slow)`, async () => {
     await using cluster = nodeCluster();
     await cluster.openAll();
     await cluster.makeLeader('a');

@@ -195,7 +195,7 @@ test('durations are recorded without a collection when many are held, and at the
   assert.ok(mock.callCount() > heldDurationsMax);
 });
 
-test('a finding that has ended falls to 0, and a closed node is no longer observed', async (t) => {
+test('a finding that has ended falls to 0, and a closed node is no longer observed (slow)', async (t) => {
   const collect = recordMetrics(
     t,
     new PulledMetrics({ aggregationTemporalitySelector: () => AggregationTemporality.DELTA }),

@@ -71,7 +71,7 @@ const machines: Readonly<Record<string, NodeClusterOptions>> = {
 
 for (const [way, save] of Object.entries(saves)) {
   for (const [kind, machine] of Object.entries(machines)) {
-    test(`after a ${way} with ${kind}, feeds and holds refuse lost positions and serve the others, twice over`, async (t) => {
+    test(`after a ${way} with ${kind}, feeds and holds refuse lost positions and serve the others, twice over (slow)`, async (t) => {
       const options = { nodes: 1, ...machine };
       let cluster = await opened(options);
       const kept: string[] = [];
@@ -106,7 +106,7 @@ for (const [way, save] of Object.entries(saves)) {
     });
   }
 
-  test(`a node that joins after a ${way} applies the whole log under its original indexes`, async (t) => {
+  test(`a node that joins after a ${way} applies the whole log under its original indexes (slow)`, async (t) => {
     const applied = new Map<string, ReturnType<typeof journal>>();
     const machine = (nodeId: string, partitionId: number) => {
       const made = journal();
@@ -142,7 +142,7 @@ for (const [way, save] of Object.entries(saves)) {
     ]);
   });
 
-  test(`after a ${way}, the recipes give no token, item id or revision again`, async (t) => {
+  test(`after a ${way}, the recipes give no token, item id or revision again (slow)`, async (t) => {
     const options = { nodes: 1, machine: () => recipeMachine() };
     let cluster = await opened(options);
     const use = async <Result>(work: (recipes: Recipes) => Promise<Result>): Promise<Result> => {
@@ -198,7 +198,7 @@ for (const [way, save] of Object.entries(saves)) {
   });
 }
 
-test("clusters of several attempts to restore one backup refuse each other's positions, also without a replica", async (t) => {
+test("clusters of several attempts to restore one backup refuse each other's positions, also without a replica (slow)", async (t) => {
   const { directory } = await backedUp(t, await opened({ nodes: 1 }), 'a');
   const clusters: NodeCluster[] = [];
   const indexes: number[] = [];

@@ -161,7 +161,7 @@ test('writes of one caller keep their order while a leader becomes known', async
   assert.ok(first.index < second.index, `${first.index} is before ${second.index}`);
 });
 
-test('a slow state machine costs a bounded part of memory, and gets everything in the end', async () => {
+test('a slow state machine costs a bounded part of memory, and gets everything in the end (slow)', async () => {
   let isStuck = true;
   let appliedCount = 0;
   let goOn = (): void => {};

@@ -83,7 +83,7 @@ test('a node whose writes wait for the disks of its followers is not idle', asyn
   assert.equal(noticeCount(messages), 3);
 });
 
-test('a caller whose entry is applied in a later turn, with a large batch, gets its turn to write again', async () => {
+test('a caller whose entry is applied in a later turn, with a large batch, gets its turn to write again (slow)', async () => {
   await using cluster = await ledCluster(2);
   const messages = listen(cluster);
   const callers = Array.from({ length: 300 }, () => writeInTurn(cluster, 20, 2));
@@ -91,7 +91,7 @@ test('a caller whose entry is applied in a later turn, with a large batch, gets 
   assert.equal(noticeCount(messages), 3 + 1);
 });
 
-test('a busy node holds a notice for two ticks at most', async () => {
+test('a busy node holds a notice for two ticks at most (slow)', async () => {
   await using cluster = await ledCluster(2);
   await holdNotice(cluster);
   const messages = listen(cluster);
@@ -139,20 +139,20 @@ async function heartbeatsAmongMany(
   return messages.filter(({ type }) => type === 'heartbeat').length / 2;
 }
 
-test('among more than 64 partitions with writes, an acknowledged append stands for a heartbeat', async () => {
+test('among more than 64 partitions with writes, an acknowledged append stands for a heartbeat (slow)', async () => {
   assert.equal(await heartbeatsAmongMany(2), 0);
   assert.equal(await heartbeatsAmongMany(8), 3);
 });
 
-test('among them, a follower that acknowledges nothing gets five heartbeats per election timeout', async () => {
+test('among them, a follower that acknowledges nothing gets five heartbeats per election timeout (slow)', async () => {
   assert.equal(await heartbeatsAmongMany(2, { followerSyncMs: 60 * tickMs }), 5);
 });
 
-test('with fewer than five heartbeats per election timeout, none is left out', async () => {
+test('with fewer than five heartbeats per election timeout, none is left out (slow)', async () => {
   assert.equal(await heartbeatsAmongMany(2, { heartbeatTicks: 5 }), 4);
 });
 
-test('a leader that leaves out heartbeats does not take a healthy voter for unreachable', async () => {
+test('a leader that leaves out heartbeats does not take a healthy voter for unreachable (slow)', async () => {
   await using cluster = await ledCluster(100, 1);
   const outcomes: Promise<string>[] = [];
   // Each partition is written every seventh tick. After two rounds, one is transferred in each

@@ -89,7 +89,7 @@ test('the map does not change before every node is known to be upgraded', async 
   await split();
 });
 
-test('a node without any replica changes the partitions, follows the map and keeps it', async () => {
+test('a node without any replica changes the partitions, follows the map and keeps it (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, firstMembers: 3 });
   const join = [cluster.seat('a').endpoint];
   const node = await cluster.open('d', { join, joinAs: 'none' });
@@ -103,7 +103,7 @@ test('a node without any replica changes the partitions, follows the map and kee
   assert.deepEqual((await cluster.restart('d', { join })).partitionIds(), [0, 1, 3]);
 });
 
-test('a node that is removed during splits stays in none of the new partitions', async () => {
+test('a node that is removed during splits stays in none of the new partitions (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4 });
   await cluster.countAll('a');
   const node = cluster.node('a');
@@ -131,7 +131,7 @@ test('a state machine that cannot be created stops only the new replica', async 
   await cluster.countAll('c');
 });
 
-test('partition 0 makes a checkpoint after 256 versions of the map', async () => {
+test('partition 0 makes a checkpoint after 256 versions of the map (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 1 });
   const node = cluster.node('a');
   for (let id = 2; id < 130; id++) {

@@ -59,14 +59,14 @@ function isHandedOver(cluster: CounterCluster): boolean {
   return cluster.node('d').partitionMap().changes[0]?.phase === 'settling';
 }
 
-test('no write takes more than 16 steps during a split', async () => {
+test('no write takes more than 16 steps during a split (slow)', async () => {
   await using cluster = await steppingCluster(1);
   void Promise.allSettled([cluster.node('d').splitPartition(1)]);
   const steps = await longestWrite(cluster, () => isHandedOver(cluster));
   assert.ok(steps <= 16, `${steps}`);
 });
 
-test('no write takes more than 28 steps during a merge', async () => {
+test('no write takes more than 28 steps during a merge (slow)', async () => {
   await using cluster = await steppingCluster(2);
   void Promise.allSettled([cluster.node('d').mergePartitions(1, 2)]);
   const steps = await longestWrite(cluster, () => isHandedOver(cluster));

@@ -28,7 +28,7 @@ async function zonedCluster(): Promise<CounterCluster> {
   return cluster;
 }
 
-test('a node that goes is replaced in its zone first, as planned, while the balancer is paused', async () => {
+test('a node that goes is replaced in its zone first, as planned, while the balancer is paused (slow)', async () => {
   await using cluster = await zonedCluster();
   const staying = 'abde'.split('');
   const plan = await cluster.drive(cluster.node('d').setMembers(staying, { plan: true }));
@@ -43,7 +43,7 @@ test('a node that goes is replaced in its zone first, as planned, while the bala
   await cluster.countAll('e');
 });
 
-test('a removal waits for a node that is down rather than leave fewer voters', async () => {
+test('a removal waits for a node that is down rather than leave fewer voters (slow)', async () => {
   await using cluster = await zonedCluster();
   const node = cluster.node('a');
   await cluster.drive(node.setMembers({ d: 'removed' }));
@@ -53,7 +53,7 @@ test('a removal waits for a node that is down rather than leave fewer voters', a
   assert.deepEqual(placesOf(cluster), ['abc/e', 'abc/e']);
 });
 
-test('a node that is demoted during a removal does not keep the place of the removed one', async () => {
+test('a node that is demoted during a removal does not keep the place of the removed one (slow)', async () => {
   await using cluster = await zonedCluster();
   // Without a replica of partition 0, f does not see the demotion.
   await joinAll(cluster, 'f');
@@ -98,7 +98,7 @@ test('a partition that is created while a node joins gets that node too', async 
   assert.deepEqual(placesOf(cluster), ['abcd/', 'abcd/']);
 });
 
-test('new partitions go to the emptiest nodes that fit, and a read replica gets all that it may hold', async () => {
+test('new partitions go to the emptiest nodes that fit, and a read replica gets all that it may hold (slow)', async () => {
   await using cluster = await zonedCluster();
   const node = cluster.node('b');
   await cluster.drive(node.createPartition({ replicationFactor: 1, labels: ['ssd'] }));
@@ -114,7 +114,7 @@ test('new partitions go to the emptiest nodes that fit, and a read replica gets 
   assert.equal(problems[1], 'partition 5: too few zones: 3 for 4 voters');
 });
 
-test('a placement switches balancing on, which follows it and the roles in partition 0', async () => {
+test('a placement switches balancing on, which follows it and the roles in partition 0 (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, firstMembers: 3 });
   const node = cluster.node('a');
   await joinAll(cluster, 'd', { labels: ['ssd', 'big'] });
@@ -133,7 +133,7 @@ test('a placement switches balancing on, which follows it and the roles in parti
   await cluster.check();
 });
 
-test('a readmitted node gets its replicas back without any move', async () => {
+test('a readmitted node gets its replicas back without any move (slow)', async () => {
   await using cluster = await counterCluster({
     nodes: 4,
     firstMembers: 3,

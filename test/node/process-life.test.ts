@@ -1,4 +1,5 @@
 // Whether a process ends by itself, as a script sees it that awaits a node at its top level.
+// Slow: it waits for processes to end.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

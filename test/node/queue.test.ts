@@ -30,7 +30,7 @@ const numbers = (count: number): number[] => Array.from({ length: count }, (_, a
 const pushAll = (queue: Queue<number>, count: number): Promise<number[]> =>
   Promise.all(numbers(count).map((value) => queue.push(value)));
 
-recipeTest('a delayed job is not early, and outlives its leader', async (stage) => {
+recipeTest('a delayed job is not early, and outlives its leader (slow)', async (stage) => {
   const { b, c, cluster, sleep } = stage;
   const queue = b.queue<string>('q');
   const beganMs = cluster.time.monotonicMs();

@@ -134,7 +134,7 @@ test('a sleeping leader does not hand over to a silent node', async () => {
   assert.equal(cluster.node('c').isLeader(1), true);
 });
 
-test('all agree on who sleeps after a time in which half of the frames were lost', async () => {
+test('all agree on who sleeps after a time in which half of the frames were lost (slow)', async () => {
   await using cluster = await sleeping();
   const random = seededRandom(1);
   cluster.network.dropWhen(() => random.below(2) === 0);

@@ -156,7 +156,7 @@ test('it comes in by a snapshot where the log is compacted', async () => {
   );
 });
 
-test('a member is readmitted again and again, each time as another replica', async () => {
+test('a member is readmitted again and again, each time as another replica (slow)', async () => {
   await using cluster = await withWipedC();
   for (let times = 1; times <= 3; times++) {
     const { replicaId } = await cluster.drive(cluster.node('b').readmit('c'));
@@ -280,7 +280,7 @@ test('who is not readmitted is told why', async () => {
   assert.equal(memberOf(cluster.node('a'), 'b').replicaId, 2);
 });
 
-test('without a quorum nothing is readmitted', async () => {
+test('without a quorum nothing is readmitted (slow)', async () => {
   await using cluster = await withWipedC();
   await cluster.crash('b');
   const error = await cluster.driveFailure(cluster.node('a').readmit('c'));

@@ -60,7 +60,7 @@ test('the recipes switch while a member of this release is down, and it follows 
   await cluster.until(() => versionsOf(cluster).join() === '2,2,2', 'all have switched');
 });
 
-test('a schedule says once that it waits for version 2, and runs after the switch', async () => {
+test('a schedule says once that it waits for version 2, and runs after the switch (slow)', async () => {
   await using cluster = nodeCluster({ settings: { stateMachine: recipeMachine, tickMs: 50 } });
   await cluster.openAll();
   await cluster.restart('c', { holdVersions: { stateMachine: 1 } });

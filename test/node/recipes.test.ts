@@ -129,7 +129,7 @@ recipeTest(
 );
 
 recipeTest(
-  'a leader task is started again after an error, but not after it has returned',
+  'a leader task is started again after an error, but not after it has returned (slow)',
   async ({ a, sleep }) => {
     const errors: unknown[] = [];
     let count = 0;
@@ -212,7 +212,7 @@ recipeTest(
 );
 
 recipeTest(
-  'a watcher gets what the history keeps, page by page, and is told of a gap',
+  'a watcher gets what the history keeps, page by page, and is told of a gap (slow)',
   async ({ a, cluster }) => {
     await a.map('quiet').set('k', 1);
     // Only in this replica's state: the log would take its time over these megabytes.
@@ -364,7 +364,7 @@ test('an expiry does nothing to a lease that was renewed meanwhile', () => {
   assert.equal(state.locks.size, 0);
 });
 
-test('a command that is malformed or passes a limit changes nothing, and what is removed frees its room', () => {
+test('a command that is malformed or passes a limit changes nothing, and what is removed frees its room (slow)', () => {
   const { run, state } = alone();
   const write = { name: 'n', key: 'k', value: 1, count: 1 };
   state.size = limits.sizeMax - sizeOf('n', '1') - sizeOf('n', 'k', '1');

@@ -305,11 +305,11 @@ async function seenBehindLateLeader(
   return { count, leader: await cluster.leader() };
 }
 
-test('a leader that lacks what a slow member needs hands over to a voter that has it', async () => {
+test('a leader that lacks what a slow member needs hands over to a voter that has it (slow)', async () => {
   assert.deepEqual(await seenBehindLateLeader(() => {}), { count: 20, leader: 'a' });
 });
 
-test('if that voter does not take over, the next one is asked', async () => {
+test('if that voter does not take over, the next one is asked (slow)', async () => {
   const seen = await seenBehindLateLeader(({ network }) =>
     network.dropWhen(
       ({ to, frame }) =>
@@ -321,7 +321,7 @@ test('if that voter does not take over, the next one is asked', async () => {
 });
 
 for (const lost of ['call', 'timeoutNow']) {
-  test(`if every ${lost} is lost, the slow member continues after the checkpoint instead`, async () => {
+  test(`if every ${lost} is lost, the slow member continues after the checkpoint instead (slow)`, async () => {
     const seen = await seenBehindLateLeader(({ network }) =>
       network.dropWhen(({ frame }) =>
         frame.items.some((item) => (item.kind === 'raft' ? item.message.type : item.kind) === lost),

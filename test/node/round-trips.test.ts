@@ -57,14 +57,14 @@ async function medianMsOf(
   return must(waitsMs.sort((a, b) => a - b)[waitsMs.length >> 1], 'there were writes');
 }
 
-test('with thousands in flight, a write takes one round trip, and not the work of all callers too', async () => {
+test('with thousands in flight, a write takes one round trip, and not the work of all callers too (slow)', async () => {
   await using cluster = await distantCluster(20, 0.5);
   // The callers compute for 16 ms together.
   const medianMs = await medianMsOf(cluster, 4_096, 0.004);
   assert.ok(medianMs > 20 && medianMs < 1.2 * 20, `${medianMs} ms`);
 });
 
-test('retried writes take one round trip too, because a group is no larger than a portion', async () => {
+test('retried writes take one round trip too, because a group is no larger than a portion (slow)', async () => {
   await using cluster = await distantCluster(20, 0.5);
   // The callers compute for 15 ms together.
   const medianMs = await medianMsOf(cluster, 1_024, 0.015, true);
@@ -79,7 +79,7 @@ test('a slow disk on a short network gets all writes in one batch', async () => 
   assert.equal(syncCount() - before, 8);
 });
 
-test('where messages wait for busy nodes much longer than for the network, writes stay in one batch', async () => {
+test('where messages wait for busy nodes much longer than for the network, writes stay in one batch (slow)', async () => {
   const queue = { ms: 0 };
   await using cluster = await distantCluster(6, 0.5, queue);
   queue.ms = 20;

@@ -10,7 +10,7 @@ import { codeOf, text } from '../support/node-cluster.ts';
 const key = 'key-3';
 const moved = { code: 'PARTITION_MOVED', retryable: true, mayHaveCommitted: false };
 
-test('a write or read for a partition that has lost its key is refused', async () => {
+test('a write or read for a partition that has lost its key is refused (slow)', async () => {
   await using cluster = await counterCluster();
   const node = cluster.node('a');
   await cluster.drive(node.splitPartition(1, { at: key }));
@@ -33,7 +33,7 @@ function withSlowSplits(nodeIds: string, mayGive: Promise<void>): Promise<Counte
   }));
 }
 
-test('a leader that applies its split late follows the one that the new partition has elected', async () => {
+test('a leader that applies its split late follows the one that the new partition has elected (slow)', async () => {
   const { promise: mayGive, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSplits('a', mayGive);
   await cluster.makeLeader('a', 1);
@@ -83,7 +83,7 @@ test('writes and reads that are under way during a split are refused, on the lea
   await cluster.check();
 });
 
-test('the map gets the new owner while the replicas still split, and calls by that map wait for them', async () => {
+test('the map gets the new owner while the replicas still split, and calls by that map wait for them (slow)', async () => {
   const { promise: mayGive, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSplits('abc', mayGive);
   await cluster.countAll('a');

@@ -203,7 +203,7 @@ const changes: Record<string, (cluster: NodeCluster) => Promise<unknown>> = {
 };
 
 for (const [name, change] of Object.entries(changes))
-  test(`timers fire once and not early, and can be replaced and cancelled, across ${name}`, async () => {
+  test(`timers fire once and not early, and can be replaced and cancelled, across ${name} (slow)`, async () => {
     await using cluster = await opened();
     const drive = cluster.drive.bind(cluster);
     const dueTimes = [];
@@ -228,7 +228,7 @@ for (const [name, change] of Object.entries(changes))
       assert.equal((await drive(cluster.node('a').verify(partitionId))).outcome, 'equal');
   });
 
-test('other commands come between thousands of timers that are due together', async () => {
+test('other commands come between thousands of timers that are due together (slow)', async () => {
   await using cluster = await opened();
   const service = at(cluster, await cluster.leader());
   await cluster.drive(service.open('hamlet'));

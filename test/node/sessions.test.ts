@@ -76,7 +76,7 @@ test('the commands of a list have consecutive indexes and ascending timestamps a
 });
 
 for (const [kind, options] of Object.entries(machineKinds)) {
-  test(`with ${kind}, a key outlasts compaction, restarts and a snapshot from the leader`, async () => {
+  test(`with ${kind}, a key outlasts compaction, restarts and a snapshot from the leader (slow)`, async () => {
     await using cluster = await ledCluster({}, options());
     await cluster.crash('c');
     await cluster.drive(put(cluster, 'a', retry));
@@ -100,14 +100,14 @@ test('a machine with its own store does not apply a write again whose result a r
   assert.equal((await cluster.drive(put(cluster, 'c', keyed))).result, first.result);
 });
 
-test('a cluster that is restored from a backup knows its keys', async (t) => {
+test('a cluster that is restored from a backup knows its keys (slow)', async (t) => {
   await using cluster = await ledCluster();
   const first = await cluster.drive(put(cluster, 'a', keyed));
   await using copy = await restored((await backedUp(t, cluster, 'a')).directory, {});
   assert.deepEqual(await copy.drive(put(copy, 'b', keyed)), { ...first, repeated: true });
 });
 
-test('keys outlast a split and a merge', async () => {
+test('keys outlast a split and a merge (slow)', async () => {
   await using cluster = await counterCluster();
   const node = cluster.node('b');
   const countAll = async (sequence: number): Promise<void> => {

@@ -16,7 +16,7 @@ function shown({ steps }: SetMembersResult): string[] {
   });
 }
 
-test('nodes leave and come to all partitions under writes, and no acknowledged write is lost', async () => {
+test('nodes leave and come to all partitions under writes, and no acknowledged write is lost (slow)', async () => {
   // The log is short, so those who come back need a snapshot.
   const settings = { trailingEntries: 0, checkpointEntries: 20 };
   await using cluster = nodeCluster({ nodes: 5, partitions: 2, settings });
@@ -103,7 +103,7 @@ test('a plan has the steps and changes nothing, and other partitions are left al
   assert.deepEqual(membersOf(cluster), ['abc/', 'abc/', 'ac/b']);
 });
 
-test('a call that was aborted, timed out, or died with its node is continued by the next one, from any node', async () => {
+test('a call that was aborted, timed out, or died with its node is continued by the next one, from any node (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   await cluster.openAll();
   await cluster.leader(0);
@@ -159,7 +159,7 @@ test('a change that somebody else has under way is waited for, and then planned 
   assert.deepEqual(membersOf(cluster), ['abc/', 'abc/']);
 });
 
-test('what cannot be done is refused before anything is changed', async () => {
+test('what cannot be done is refused before anything is changed (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 2 });
   await cluster.openAll();
   for (const id of [0, 1, 2]) await cluster.leader(id);

@@ -41,7 +41,7 @@ async function endpoints(count: number): Promise<string[]> {
 }
 
 for (const worker of [false, true]) {
-  test(`a directory is enough for a node that finds its data again (worker: ${worker})`, async (t) => {
+  test(`a directory is enough for a node that finds its data again (worker: ${worker}) (slow)`, async (t) => {
     const data = await newDirectory(t);
     const first = await open(t, { data, worker });
     assert.equal(await add(first, 5), 5);
@@ -66,7 +66,7 @@ test('two development nodes run side by side, but not in one directory', async (
   await Promise.all(nodes.map((node) => node.close()));
 });
 
-test('a development node grows to three, and is found again on other ports', async (t) => {
+test('a development node grows to three, and is found again on other ports (slow)', async (t) => {
   const root = await newDirectory(t);
   const data = join(root, 'local');
   const [b = '', c = '', moved = ''] = await endpoints(3);
@@ -92,7 +92,7 @@ test('a development node grows to three, and is found again on other ports', asy
   await Promise.all([first, ...others].map((node) => node.close()));
 });
 
-test('the offline commands work on the directory, and a backup comes back under any id', async (t) => {
+test('the offline commands work on the directory, and a backup comes back under any id (slow)', async (t) => {
   const root = await newDirectory(t);
   const [data, backup, converted, restored] = ['data', 'backup', 'converted', 'restored'].map(
     (name) => join(root, name),
@@ -123,7 +123,7 @@ test('the offline commands work on the directory, and a backup comes back under 
   }
 });
 
-test('listed members listen where the list says, and tell who is missing', async (t) => {
+test('listed members listen where the list says, and tell who is missing (slow)', async (t) => {
   const root = await newDirectory(t);
   const [a = '', b = ''] = await endpoints(2);
   const lines: string[] = [];

@@ -17,7 +17,7 @@ import {
 
 const sparing = { snapshotsFrom: 'followers' } as const;
 
-test('a leader that spares itself sends nothing: a member with the same bytes does', async () => {
+test('a leader that spares itself sends nothing: a member with the same bytes does (slow)', async () => {
   const pieces = 30;
   const all = watched(pieces, sparing);
   await using cluster = all.cluster;
@@ -31,7 +31,7 @@ test('a leader that spares itself sends nothing: a member with the same bytes do
   assert.ok(reported(cluster, 'b', 'snapshot-served'));
 });
 
-test('where the other member has other bytes, the leader sends its own', async () => {
+test('where the other member has other bytes, the leader sends its own (slow)', async () => {
   const pieces = 30;
   const all = watched(pieces, sparing);
   await using cluster = all.cluster;
@@ -51,7 +51,7 @@ for (const [how, part] of [
   ['goes', (cluster: NodeCluster) => cluster.crash('b')],
   ['has damaged bytes', (cluster: NodeCluster) => damage(cluster, 'b', 25 * (pieceBytes + 8))],
 ] as const) {
-  test(`when the other member ${how} in the middle, the leader sends what is missing`, async () => {
+  test(`when the other member ${how} in the middle, the leader sends what is missing (slow)`, async () => {
     const pieces = 60;
     const all = watched(pieces, { ...sparing, ...slow });
     await using cluster = all.cluster;
@@ -67,7 +67,7 @@ for (const [how, part] of [
   });
 }
 
-test('a member sends four pieces of what it is asked for at one time, and nothing that it does not have', async () => {
+test('a member sends four pieces of what it is asked for at one time, and nothing that it does not have (slow)', async () => {
   const pieces = 20;
   const { cluster, piecesFrom, sent } = watched(pieces);
   await using _ = cluster;

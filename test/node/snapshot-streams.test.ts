@@ -25,7 +25,7 @@ for (const [how, over, goesOn] of [
   ['gives its state in pieces', {}, false],
   ['says that its pieces are of one moment', { concurrentSnapshots: true }, true],
 ] as const) {
-  test(`while a machine that ${how} is asked, entries ${goesOn ? 'are' : 'are not'} applied`, async () => {
+  test(`while a machine that ${how} is asked, entries ${goesOn ? 'are' : 'are not'} applied (slow)`, async () => {
     const { cluster, machines } = watched(3, {}, over);
     await using _ = cluster;
     await cluster.openAll();
@@ -108,7 +108,7 @@ test('bytes that are given as a whole are of one moment: entries are applied whi
   assert.ok((await cluster.drive(disk.files.list())).length > 0);
 });
 
-test('a checkpoint that comes while a snapshot is taken is followed by another one', async () => {
+test('a checkpoint that comes while a snapshot is taken is followed by another one (slow)', async () => {
   const { cluster, machines } = watched(2, {}, { concurrentSnapshots: true });
   await using _ = cluster;
   await cluster.openAll();
@@ -163,7 +163,7 @@ for (const [what, snapshot] of [
 }
 
 for (const state of ['full', 'failing'] as const) {
-  test(`on a ${state} disk a checkpoint comes to nothing, and the replica goes on with its log`, async () => {
+  test(`on a ${state} disk a checkpoint comes to nothing, and the replica goes on with its log (slow)`, async () => {
     const { cluster, machines } = watched(2);
     await using _ = cluster;
     await cluster.openAll();
@@ -183,7 +183,7 @@ for (const state of ['full', 'failing'] as const) {
   });
 }
 
-test('a receiver whose disk is full gets the snapshot when there is room', async () => {
+test('a receiver whose disk is full gets the snapshot when there is room (slow)', async () => {
   const { cluster, machines } = watched(4);
   await using _ = cluster;
   await cluster.openAll();
@@ -199,7 +199,7 @@ test('a receiver whose disk is full gets the snapshot when there is room', async
   assert.equal(machines.get('c')?.restoreCount, 1);
 });
 
-test('a transfer goes on after a restart of the receiver with what is synced there', async () => {
+test('a transfer goes on after a restart of the receiver with what is synced there (slow)', async () => {
   // Files are synced every 8 MiB.
   const pieces = 70;
   const all = watched(pieces, slow);
@@ -214,7 +214,7 @@ test('a transfer goes on after a restart of the receiver with what is synced the
   assert.ok(all.seen.pieces < pieces + 20, `${all.seen.pieces} pieces`);
 });
 
-test('a transfer goes on after a restart of the leader with all that was received', async () => {
+test('a transfer goes on after a restart of the leader with all that was received (slow)', async () => {
   const pieces = 30;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;
@@ -228,7 +228,7 @@ test('a transfer goes on after a restart of the leader with all that was receive
   assert.ok(all.seen.pieces <= pieces + 8, `${all.seen.pieces} pieces`);
 });
 
-test('another leader with the same bytes goes on, and one with other bytes begins anew', async () => {
+test('another leader with the same bytes goes on, and one with other bytes begins anew (slow)', async () => {
   for (const isSame of [true, false]) {
     const pieces = 30;
     const all = watched(pieces, slow);
@@ -255,7 +255,7 @@ test('another leader with the same bytes goes on, and one with other bytes begin
   }
 });
 
-test('a piece that is damaged on its way is asked for again', async () => {
+test('a piece that is damaged on its way is asked for again (slow)', async () => {
   const pieces = 10;
   const { cluster, machines, seen } = watched(pieces);
   await using _ = cluster;
@@ -285,7 +285,7 @@ test('a piece that is damaged on its way is asked for again', async () => {
   assert.ok(seen.pieces <= pieces + 5, `${seen.pieces} pieces`);
 });
 
-test('a leader whose stored snapshot is damaged sends none of it, and takes another one', async () => {
+test('a leader whose stored snapshot is damaged sends none of it, and takes another one (slow)', async () => {
   const { cluster, machines } = watched(8);
   await using _ = cluster;
   await cluster.openAll();
@@ -356,7 +356,7 @@ test('an older snapshot goes when the base that names the next one is durable, a
   assert.notEqual(second, first);
 });
 
-test('a node opens with its state after a power loss at any moment of a checkpoint', async () => {
+test('a node opens with its state after a power loss at any moment of a checkpoint (slow)', async () => {
   for (let ms = 0; ms < 12; ms++) {
     const { cluster, machines } = watched(2);
     await using _ = cluster;
@@ -382,7 +382,7 @@ test('a node opens with its state after a power loss at any moment of a checkpoi
   }
 });
 
-test('what was begun and not finished is removed at a start, except what a sender can go on with', async () => {
+test('what was begun and not finished is removed at a start, except what a sender can go on with (slow)', async () => {
   const all = watched(30, slow);
   await using cluster = all.cluster;
   await cluster.openAll();
@@ -401,7 +401,7 @@ test('what was begun and not finished is removed at a start, except what a sende
   assert.ok((await files.list()).every(({ name }) => !name.startsWith('p7')));
 });
 
-test('a checkpoint during a transfer keeps what the receiver will need behind the snapshot', async () => {
+test('a checkpoint during a transfer keeps what the receiver will need behind the snapshot (slow)', async () => {
   const pieces = 24;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;
@@ -421,7 +421,7 @@ test('a checkpoint during a transfer keeps what the receiver will need behind th
   assert.ok(compacted(cluster, 'a') > 10, 'and is compacted with the next one');
 });
 
-test('a follower that is slow to store has a mebibyte on its way, and no more', async () => {
+test('a follower that is slow to store has a mebibyte on its way, and no more (slow)', async () => {
   const { cluster, seen } = watched(40, { snapshotBytesPerSecond: 2 ** 40 });
   await using _ = cluster;
   await cluster.openAll();
@@ -439,7 +439,7 @@ test('a follower that is slow to store has a mebibyte on its way, and no more', 
   assert.equal(seen.pieces * pieceBytes, 1_048_576);
 });
 
-test('snapshots are sent at the rate that the option says', async () => {
+test('snapshots are sent at the rate that the option says (slow)', async () => {
   const pieces = 24;
   const rate = 10 * pieceBytes;
   const { cluster, machines } = watched(pieces, { snapshotBytesPerSecond: rate });
@@ -454,7 +454,7 @@ test('snapshots are sent at the rate that the option says', async () => {
   assert.ok(tookMs > 0.9 * idealMs && tookMs < 1.3 * idealMs, `${tookMs} ms for ${idealMs}`);
 });
 
-test('what the rate allows is sent at equal distances, not tick by tick', async () => {
+test('what the rate allows is sent at equal distances, not tick by tick (slow)', async () => {
   const pieces = 24;
   const pieceMs = 20;
   const { cluster, machines } = watched(pieces, {
@@ -478,7 +478,7 @@ test('what the rate allows is sent at equal distances, not tick by tick', async 
   for (const distance of distances) assert.ok(Math.abs(distance - pieceMs) <= 1, `${distance} ms`);
 });
 
-test('as many snapshots are sent at one time as the option says, and all arrive', async () => {
+test('as many snapshots are sent at one time as the option says, and all arrive (slow)', async () => {
   const partitions = 5;
   const sending = new Map<number, number>();
   let mostAtOnce = 0;
@@ -509,7 +509,7 @@ test('as many snapshots are sent at one time as the option says, and all arrive'
   assert.equal(mostAtOnce, 2);
 });
 
-test('a node that closes lets go of what it sends and receives, and goes on after the next start', async () => {
+test('a node that closes lets go of what it sends and receives, and goes on after the next start (slow)', async () => {
   const pieces = 30;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;

@@ -61,7 +61,7 @@ function count(counted: Counted, frame: Frame): void {
   }
 }
 
-test('a snapshot that takes longer than the patience of the core arrives, at once', async () => {
+test('a snapshot that takes longer than the patience of the core arrives, at once (slow)', async () => {
   const electionTicks = 3;
   const patienceTicks = electionTicks * patienceElectionTimeouts;
   const pieces = patienceTicks + 15;
@@ -94,7 +94,7 @@ test('a snapshot that takes longer than the patience of the core arrives, at onc
   assert.deepEqual(counted, { announced: 1, pieces, restored: 1 });
 });
 
-test('a deposed leader that announces a snapshot does not break off the one of the present leader', async () => {
+test('a deposed leader that announces a snapshot does not break off the one of the present leader (slow)', async () => {
   const { cluster, counted } = counting(60);
   await using _ = cluster;
   await cluster.openAll();
@@ -145,7 +145,7 @@ test('a deposed leader that announces a snapshot does not break off the one of t
   assert.equal(answers, 1, 'the deposed leader hears of the present term');
 });
 
-test('a lost piece is sent again at once: the leader does not wait until its patience is over', async () => {
+test('a lost piece is sent again at once: the leader does not wait until its patience is over (slow)', async () => {
   const { cluster, counted } = counting(40);
   await using _ = cluster;
   await cluster.openAll();

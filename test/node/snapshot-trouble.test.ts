@@ -22,7 +22,7 @@ import {
   write,
 } from '../support/snapshot-cluster.ts';
 
-test('a transfer whose first part cannot be read any more begins anew', async () => {
+test('a transfer whose first part cannot be read any more begins anew (slow)', async () => {
   const pieces = 100;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;
@@ -86,7 +86,7 @@ async function heldBeforeWhole(cluster: NodeCluster): Promise<() => void> {
   return letFinish;
 }
 
-test('a leader that follows while the last bytes are synced sends none of them again', async () => {
+test('a leader that follows while the last bytes are synced sends none of them again (slow)', async () => {
   const pieces = 20;
   const all = watched(pieces);
   await using cluster = all.cluster;
@@ -105,7 +105,7 @@ test('a leader that follows while the last bytes are synced sends none of them a
 
 for (const isDamaged of [false, true]) {
   const what = isDamaged ? 'is damaged is sent again' : 'is there is installed, and not sent again';
-  test(`a snapshot that had come whole before a crash and ${what}`, async () => {
+  test(`a snapshot that had come whole before a crash and ${what} (slow)`, async () => {
     const pieces = 20;
     const all = watched(pieces);
     await using cluster = all.cluster;
@@ -129,7 +129,7 @@ for (const isDamaged of [false, true]) {
   });
 }
 
-test('a snapshot that came whole when its leader was deposed waits for the next leader with the same bytes', async () => {
+test('a snapshot that came whole when its leader was deposed waits for the next leader with the same bytes (slow)', async () => {
   const pieces = 20;
   const all = watched(pieces);
   await using cluster = all.cluster;
@@ -176,7 +176,7 @@ test('a machine that makes nothing of what could not be read is not taken for re
   assert.equal(error.code, 'WAL_CORRUPT');
 });
 
-test('the part of a snapshot that nobody will send any more is removed with the next checkpoint', async () => {
+test('the part of a snapshot that nobody will send any more is removed with the next checkpoint (slow)', async () => {
   const pieces = 30;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;
@@ -199,7 +199,7 @@ test('the part of a snapshot that nobody will send any more is removed with the 
   assert.equal(await drafts(), 0);
 });
 
-test('a transfer that nobody answers any more holds up no other one to the same peer', async () => {
+test('a transfer that nobody answers any more holds up no other one to the same peer (slow)', async () => {
   const restored: number[] = [];
   await using cluster = nodeCluster({
     partitions: 2,
@@ -233,7 +233,7 @@ test('a transfer that nobody answers any more holds up no other one to the same 
   assert.deepEqual(restored, [2]);
 });
 
-test('a snapshot arrives at the lowest rate, each of its pieces once', async () => {
+test('a snapshot arrives at the lowest rate, each of its pieces once (slow)', async () => {
   const pieces = 3;
   const { cluster, machines, seen } = watched(pieces, { snapshotBytesPerSecond: 65_536 });
   await using _ = cluster;
@@ -289,7 +289,7 @@ test('a backup that waits for the state of a replica that is sent a snapshot get
   await cluster.converge();
 });
 
-test('a leader that cannot read its stored snapshot takes another one for its peer', async () => {
+test('a leader that cannot read its stored snapshot takes another one for its peer (slow)', async () => {
   const { cluster, machines } = watched(3);
   await using _ = cluster;
   await cluster.openAll();
@@ -320,7 +320,7 @@ test('a leader that cannot read its stored snapshot takes another one for its pe
   assert.equal(machines.get('c')?.restoreCount, 1);
 });
 
-test('a receiver whose disk has no room for a snapshot does not have it sent again and again', async () => {
+test('a receiver whose disk has no room for a snapshot does not have it sent again and again (slow)', async () => {
   const pieces = 8;
   const { cluster, machines, seen } = watched(pieces);
   await using _ = cluster;

@@ -16,7 +16,7 @@ function receivedCount(cluster: CounterCluster): number {
     .length;
 }
 
-test('splits and merges under load lose no write, repeat none and fail none', async () => {
+test('splits and merges under load lose no write, repeat none and fail none (slow)', async () => {
   await using cluster = await counterCluster();
   const end = cluster.beginCounting(['a', 'b', 'c']);
   await cluster.leader(1);
@@ -58,7 +58,7 @@ for (const isCompacted of [false, true]) {
   });
 }
 
-test('a merge first moves its source to the nodes of its target, and the others free their data', async () => {
+test('a merge first moves its source to the nodes of its target, and the others free their data (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, partitions: 2 });
   const node = cluster.node('a');
   await cluster.drive(node.splitPartition(2));
@@ -80,7 +80,7 @@ test('a merge first moves its source to the nodes of its target, and the others 
   assert.equal(cluster.machine('a', 2).counts.size, 0);
 });
 
-test('a node that joins gets the partitions of past splits and merges', async () => {
+test('a node that joins gets the partitions of past splits and merges (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, firstMembers: 3, partitions: 2 });
   await cluster.countAll('a');
   await cluster.drive(cluster.node('a').splitPartition(2));
@@ -192,7 +192,7 @@ function onDisk(): (machine: Counters, nodeId: string, partitionId: number) => C
 
 for (const kind of ['split', 'merge'] as const) {
   for (const store of ['memory', 'its own store']) {
-    test(`a ${kind} of a machine in ${store} is finished after a power cut at any moment`, async () => {
+    test(`a ${kind} of a machine in ${store} is finished after a power cut at any moment (slow)`, async () => {
       const phases = new Set<string | undefined>();
       for (let cutMs = 0; !phases.has(undefined); cutMs += 3) {
         await using cluster = await counterCluster(
@@ -219,7 +219,7 @@ for (const kind of ['split', 'merge'] as const) {
     });
   }
 
-  test(`a ${kind} that outlasts its caller because the disks are full is finished when they have room`, async () => {
+  test(`a ${kind} that outlasts its caller because the disks are full is finished when they have room (slow)`, async () => {
     await using cluster = await counterCluster({ partitions: 2 });
     await cluster.countAll('a');
     const node = cluster.node('a');
@@ -274,7 +274,7 @@ test('a plan shows the ranges that the split then makes, and changes nothing', a
     await assert.rejects(node.splitPartition(1, options as never), { code: 'INVALID_ARGUMENT' });
 });
 
-test('a replica that was removed while it was down frees its data, and comes back by a snapshot', async () => {
+test('a replica that was removed while it was down frees its data, and comes back by a snapshot (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4 });
   const node = cluster.node('a');
   await cluster.drive(node.splitPartition(1));
@@ -323,7 +323,7 @@ test('the target of a merge gets another leader if its own cannot store the sour
   await cluster.check(20 * electionMs);
 });
 
-test('the store of a machine with ranges is refused beside an emptied log', async () => {
+test('the store of a machine with ranges is refused beside an emptied log (slow)', async () => {
   const kept = onDisk();
   let isFirstDeleted = false;
   await using cluster = await counterCluster({}, (machine, nodeId, id) =>

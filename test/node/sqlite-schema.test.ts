@@ -140,7 +140,7 @@ test('a split moves rows in their order, and runs no triggers', async () => {
   assert.equal(await source.machine.appliedIndex(), 77);
 });
 
-test('a merge migrates the earlier side in the same way on all replicas', async () => {
+test('a merge migrates the earlier side in the same way on all replicas (slow)', async () => {
   for (const [own, other] of [
     [1, 2],
     [2, 1],

@@ -57,7 +57,7 @@ async function fill({ drive, at }: Fixture): Promise<void> {
     await drive(Promise.all(names.map((show) => at('a').book({ show, seats }))));
 }
 
-test('without a directory, a test has temporary databases that checkpoints store', async () => {
+test('without a directory, a test has temporary databases that checkpoints store (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: shows } });
   await cluster.openAll();
   await cluster.drive(cluster.node('a').service(shows).open('hamlet'));
@@ -88,7 +88,7 @@ test('a restart applies nothing twice, and a retry gets its result or refusal', 
   }
 });
 
-test('a replica that is far behind gets the database, and equals the others', async () => {
+test('a replica that is far behind gets the database, and equals the others (slow)', async () => {
   await using cluster = await opened(3, { trailingEntries: 0 });
   await cluster.makeLeader('a');
   await cluster.close('c');
@@ -105,7 +105,7 @@ test('a replica that is far behind gets the database, and equals the others', as
   await assertEqualReplicas(cluster);
 });
 
-test('rows and timers follow their keys through a split, a merge and restarts', async () => {
+test('rows and timers follow their keys through a split, a merge and restarts (slow)', async () => {
   await using cluster = await opened(3);
   const { drive, at } = cluster;
   await fill(cluster);
@@ -129,7 +129,7 @@ test('rows and timers follow their keys through a split, a merge and restarts', 
   assert.deepEqual(readdirSync(cluster.directoryOf('c')), ['partition-1.sqlite']);
 });
 
-test('all replicas migrate in a rolling deployment', async () => {
+test('all replicas migrate in a rolling deployment (slow)', async () => {
   await using cluster = await opened(3);
   await fill(cluster);
   for (const nodeId of cluster.nodeIds) {
@@ -146,7 +146,7 @@ test('all replicas migrate in a rolling deployment', async () => {
   assert.match(JSON.stringify(stopped), /deploy the newer code/);
 });
 
-test('a comparison names the table that was changed from outside', async () => {
+test('a comparison names the table that was changed from outside (slow)', async () => {
   await using cluster = await opened(3);
   await fill(cluster);
   await cluster.converge();
@@ -181,7 +181,7 @@ test('a database of another log is refused and left alone, and a lost one is not
   assert.equal(await first.drive(first.at('a').count()), names.length);
 });
 
-test("a recovered cluster continues with a copy of the survivor's database", async () => {
+test("a recovered cluster continues with a copy of the survivor's database (slow)", async () => {
   await using old = await opened(3);
   await fill(old);
   await old.drive(old.node('a').checkpoint(1));
@@ -195,7 +195,7 @@ test("a recovered cluster continues with a copy of the survivor's database", asy
   assert.deepEqual(await fresh.drive(booking), { free: 90 });
 });
 
-test('a node in a worker thread keeps results, splits, and makes a backup that restores', async () => {
+test('a node in a worker thread keeps results, splits, and makes a backup that restores (slow)', async () => {
   const options = {
     nodeId: 'a',
     listen: '127.0.0.1:0',
@@ -238,7 +238,7 @@ test('a node in a worker thread keeps results, splits, and makes a backup that r
   assert.equal(await node.service(shows).count(), names.length + 1);
 });
 
-test('a new replica without the old code gets no snapshot from before the switch', async () => {
+test('a new replica without the old code gets no snapshot from before the switch (slow)', async () => {
   await using cluster = nodeCluster({
     nodes: 4,
     firstMembers: 3,

@@ -7,7 +7,7 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { checkMachine, testCluster } from '../../src/testing/index.ts';
 import { pricedShows, shows } from '../support/sqlite-shows.ts';
 
-test('a test cluster needs no directory for databases', async () => {
+test('a test cluster needs no directory for databases (slow)', async () => {
   await using cluster = await testCluster({ machines: { shows } });
   await cluster.node().service(shows).open('hamlet');
   await cluster.node().service(shows).later({ show: 'hamlet', seats: 2 });

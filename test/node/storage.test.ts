@@ -44,7 +44,7 @@ test('what arrives while the disk works rides in the next write', async () => {
   assert.equal(disk.syncCount - before, 2);
 });
 
-test('a write that is alone costs each node one sync', async () => {
+test('a write that is alone costs each node one sync (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -60,7 +60,7 @@ test('a write that is alone costs each node one sync', async () => {
   assert.deepEqual(syncs, [10, 10, 10]);
 });
 
-test('a commit index alone causes no sync, and an idle node does not write at all', async () => {
+test('a commit index alone causes no sync, and an idle node does not write at all (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 4 });
   await cluster.openAll();
   for (const partitionId of [0, 1, 2, 3, 4]) await cluster.leader(partitionId);
@@ -128,7 +128,7 @@ test("a leader commits by its followers' disks while its own is slow, and applie
   await cluster.drive(write);
 });
 
-test('a vote is given only when it is on disk', async () => {
+test('a vote is given only when it is on disk (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -395,7 +395,7 @@ test('what a restart has read is not kept in memory', async () => {
   assert.ok(cluster.seat('a').disk.readCount > before, 'the follower is served from the store');
 });
 
-test('what was read for a follower is kept for others that are as far behind, and not for long', async () => {
+test('what was read for a follower is kept for others that are as far behind, and not for long (slow)', async () => {
   for (const pauseMs of [0, 3 * electionMs]) {
     await using cluster = nodeCluster({ nodes: 5 });
     await cluster.openAll();
@@ -418,7 +418,7 @@ test('what was read for a follower is kept for others that are as far behind, an
   }
 });
 
-test('a follower that is far behind is served from the store', async () => {
+test('a follower that is far behind is served from the store (slow)', async () => {
   await using cluster = nodeCluster({ settings: { entryBytesMax: 262_144 } });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -436,7 +436,7 @@ test('a follower that is far behind is served from the store', async () => {
   assert.deepEqual(cluster.journal('c').entries, cluster.journal('a').entries);
 });
 
-test('a replica whose pages of old entries were replaced by a new leader serves the new ones', async () => {
+test('a replica whose pages of old entries were replaced by a new leader serves the new ones (slow)', async () => {
   await using cluster = nodeCluster({
     nodes: 5,
     settings: { proposalTimeoutMs: 60, entryBytesMax: 262_144 },

@@ -13,7 +13,7 @@ const counters = countersOf();
 const forgetful = countersOf({ keptMs: 0, keptBytes: 1_024 });
 const gone = (reason: string): object => ({ code: 'CURSOR_GONE', details: { reason } });
 
-test('events come in order for each key, once, through splits and merges, from any cursor', async () => {
+test('events come in order for each key, once, through splits and merges, from any cursor (slow)', async () => {
   await using cluster = await opened(counters, { partitions: 2 });
   const { drive, addAll } = cluster;
   const a = cluster.node('a');
@@ -111,7 +111,7 @@ test('a subscription begins at the first event, the oldest, now, or with the sta
   });
 });
 
-test('young events stay, and dropped refusals or records of other keys spoil no cursor', async () => {
+test('young events stay, and dropped refusals or records of other keys spoil no cursor (slow)', async () => {
   const machine = countersOf({ keptMs: 1_000, keptBytes: 0 });
   await using cluster = await opened(machine, { nodes: 1, partitions: 2 });
   const { drive } = cluster;
@@ -161,7 +161,7 @@ test('a cursor of another machine or cluster is refused', async () => {
 });
 
 for (const way of ['restore', 'recovery'])
-  test(`after a ${way}, a cursor from the lost history is refused, and an earlier one goes on`, async (t) => {
+  test(`after a ${way}, a cursor from the lost history is refused, and an earlier one goes on (slow)`, async (t) => {
     await using cluster = await opened(counters, { partitions: 2 });
     const { items } = follow(cluster.node('a').subscribe(counters));
     await cluster.addAll();
@@ -192,7 +192,7 @@ for (const way of ['restore', 'recovery'])
     assert.equal(new Set(ids).size, 32);
   });
 
-test('a waiting subscription neither asks nor wakes its partition', async () => {
+test('a waiting subscription neither asks nor wakes its partition (slow)', async () => {
   await using cluster = await opened(counters);
   const node = cluster.node(cluster.followers(await cluster.leader())[0] as string);
   const followed = [{}, { consumer: 'mails' }].map((it) => follow(node.subscribe(counters, it)));
@@ -210,7 +210,7 @@ test('a waiting subscription neither asks nor wakes its partition', async () => 
   for (const { items } of followed) assert.deepEqual(tally(items), counted(1, 1));
 });
 
-test('a subscription goes on without a replica or with a stalled one, and tells when it is cut off', async () => {
+test('a subscription goes on without a replica or with a stalled one, and tells when it is cut off (slow)', async () => {
   await using cluster = await opened(counters, { nodes: 4 });
   await cluster.makeLeader('a');
   await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'remove', nodeId: 'd' }]));

@@ -140,7 +140,7 @@ for (const [count, bytes] of [
   [ticketLimits.ticketsMax, 4],
   [32, ticketLimits.bytesMax / 32],
 ] as const) {
-  test(`a partition has room for ${count} open tickets of ${bytes} bytes`, async () => {
+  test(`a partition has room for ${count} open tickets of ${bytes} bytes (slow)`, async () => {
     await using cluster = await ledCluster({}, { nodes: 1 });
     const node = cluster.node('a');
     const open = () => node.replicate(1, 'put', new Uint8Array(bytes - 3), later);

@@ -175,7 +175,7 @@ for (const isSuspended of [false, true]) {
   });
 }
 
-test('voters keep their promises, which are limited, through a restart with shorter timeouts', async () => {
+test('voters keep their promises, which are limited, through a restart with shorter timeouts (slow)', async () => {
   await using cluster = await leased({ settings: { tickMs: 500 } }, promiseMsMax / 2);
   cluster.isolate(['a']);
   for (const nodeId of ['b', 'c']) await cluster.restart(nodeId, { tickMs: 10 });

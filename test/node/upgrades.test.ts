@@ -91,7 +91,7 @@ test('the status names the generation of each node, and who holds each feature b
   );
 });
 
-test('only the use of a stored feature ends the way back, and restarts do not forget it', async () => {
+test('only the use of a stored feature ends the way back, and restarts do not forget it (slow)', async () => {
   await using cluster = await opened({
     nodes: 4,
     firstMembers: 3,
@@ -198,7 +198,7 @@ test('a move from before the upgrade is not committed, and a later one is', asyn
   assert.equal(await moveTo('127.0.0.1:9'), 1);
 });
 
-test('a node that joins without a used feature gets no replica until it is upgraded', async () => {
+test('a node that joins without a used feature gets no replica until it is upgraded (slow)', async () => {
   await using cluster = await opened({ nodes: 4, firstMembers: 3 });
   // The leader of partition 0 knows of the sessions only from its peers.
   await cluster.makeLeader('c', 0);
@@ -281,7 +281,7 @@ for (const [earlier, rule] of [
   });
 }
 
-test('leaders of an earlier release tell the voters of partitions that no reporting node has', async () => {
+test('leaders of an earlier release tell the voters of partitions that no reporting node has (slow)', async () => {
   await using cluster = await opened({ partitions: 65 });
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }));
   for (const nodeId of ['a', 'b']) await downgrade(cluster, nodeId);

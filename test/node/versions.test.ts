@@ -37,7 +37,7 @@ function stoppedIn(cluster: NodeCluster, nodeId: string): string[] {
   return partitions.flatMap(({ stopped }) => stopped ?? []);
 }
 
-test('a partition switches when its last replica has the code, and a new command waits for that', async () => {
+test('a partition switches when its last replica has the code, and a new command waits for that (slow)', async () => {
   await using cluster = await countedCluster({ partitions: 3 });
   await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
   await assertRefused(cluster, 'a', /"c" runs version 1; deploy the newer code/);
@@ -145,7 +145,7 @@ test('a new partition begins with the version that all can run, whoever calls it
   assert.equal(await reset(fresh, 'b'), false);
 });
 
-test('holdVersions keeps the way back, and allows the versions up to its own', async () => {
+test('holdVersions keeps the way back, and allows the versions up to its own (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2, { holdVersions: { stateMachine: 1 } });
   await assertRefused(cluster, 'b', /"a" holds version 1; restart it without holdVersions/);
@@ -210,7 +210,7 @@ test('a migration whose state cannot be stored fails its trial', async () => {
   await assertRefused(cluster, 'a', /failed on trial on "a": .*function/, odd);
 });
 
-test('the old code may be deleted after the switch, although the log still has its entries', async () => {
+test('the old code may be deleted after the switch, although the log still has its entries (slow)', async () => {
   await using cluster = await countedCluster({ nodes: 4, firstMembers: 3 });
   await deploy(cluster, v2);
   await deploy(cluster, v2Alone);
@@ -222,7 +222,7 @@ test('the old code may be deleted after the switch, although the log still has i
   assert.deepEqual([outcome, partitions[0]?.groups[0]?.length], ['equal', 4]);
 });
 
-test('status, upgradeStatus and explain show a deployment, and when the old code may be deleted', async () => {
+test('status, upgradeStatus and explain show a deployment, and when the old code may be deleted (slow)', async () => {
   await using cluster = await countedCluster({ partitions: 2 });
   const machineAt = async (nodeId: string) =>
     (await cluster.drive(cluster.node(nodeId).upgradeStatus())).machines?.[0];
@@ -285,7 +285,7 @@ async function twoVersions(machine: typeof v2): Promise<NodeCluster> {
   return cluster;
 }
 
-test('partitions in different versions are merged, split again and replayed', async () => {
+test('partitions in different versions are merged, split again and replayed (slow)', async () => {
   await using cluster = await twoVersions(v2);
   await cluster.drive(cluster.node('a').mergePartitions(1, 2));
   await cluster.drive(cluster.node('a').splitPartition(1));

@@ -19,7 +19,7 @@ import { changesIn, type SeenEvent, watchCluster, watchesMax } from '../support/
 
 const gone = { code: 'REVISION_GONE' };
 
-test('a watch shows the later writes to its prefix that took effect, and continues after any of them', async () => {
+test('a watch shows the later writes to its prefix that took effect, and continues after any of them (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 3 });
   await cluster.writeAll(['key-0'], 'before');
   const { events } = (await cluster.watch('b', { prefix: 'key-' })).flow();
@@ -37,7 +37,7 @@ test('a watch shows the later writes to its prefix that took effect, and continu
 });
 
 for (const seed of seedsOf(1, 100)) {
-  test(`each key keeps its order through splits and merges, with or without a replica (seed ${seed})`, async () => {
+  test(`each key keeps its order through splits and merges, with or without a replica (seed ${seed}) (slow)`, async () => {
     await using cluster = await watchCluster({ nodes: 4, partitions: 2, seed });
     const random = seededRandom(seed);
     const node = cluster.node('a');
@@ -96,7 +96,7 @@ test('the new partition of a split knows its past before its parent has finished
   assert.deepEqual(changesIn(events), changesIn(cluster.written));
 });
 
-test('a watch follows a partition that moves to another node for a merge', async () => {
+test('a watch follows a partition that moves to another node for a merge (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 2, settings: { trailingEntries: 0 } });
   const node = cluster.node('a');
   const readers = [];
@@ -112,7 +112,7 @@ test('a watch follows a partition that moves to another node for a merge', async
   for (const { events } of readers) assert.deepEqual(changesIn(events), changesIn(cluster.written));
 });
 
-test('a restart keeps the history since the last checkpoint, and other replicas supply the rest', async () => {
+test('a restart keeps the history since the last checkpoint, and other replicas supply the rest (slow)', async () => {
   await using cluster = await watchCluster();
   const reader = (await cluster.watch('b')).flow();
   await cluster.writeAll(keys, '1');
@@ -158,7 +158,7 @@ test('a list with writes and a split in its middle is complete at ready, and rep
   );
 });
 
-test('a reader that falls out of the history is told, and one of a quiet prefix never does', async () => {
+test('a reader that falls out of the history is told, and one of a quiet prefix never does (slow)', async () => {
   await using cluster = await watchCluster({ nodes: 1 }, 65_536);
   const slow = await cluster.watch('a');
   const quiet = (await cluster.watch('a', { prefix: 'quiet' })).flow();
@@ -191,7 +191,7 @@ test('a node that is behind a revision catches up, and an impossible revision is
   await assert.rejects(cluster.watch('c', { from: formatRevision(spans, issuer) }), gone);
 });
 
-test('a watch ends when its node is cut off, or its credentials are withdrawn', async () => {
+test('a watch ends when its node is cut off, or its credentials are withdrawn (slow)', async () => {
   await using cluster = await watchCluster();
   const cutOff = (await cluster.watch('c')).flow();
   function authorize(): void {

@@ -14,7 +14,7 @@ describe('Figure 3: whatever fails, the safety rules hold, and a healed group go
   for (const replicaCount of [3, 5]) {
     for (const asyncStorageWrites of [false, true]) {
       const mode = asyncStorageWrites ? 'asynchronous' : 'synchronous';
-      it(`with ${replicaCount} replicas and ${mode} storage`, () => {
+      it(`with ${replicaCount} replicas and ${mode} storage${replicaCount > 3 ? ' (slow)' : ''}`, () => {
         let committed = 0;
         for (const seed of seeds) {
           try {

@@ -132,7 +132,7 @@ test('a connection that is lost leaves no backup behind, and the command says so
   assert.deepEqual(await readdir(path), []);
 });
 
-test('a backup that has no place to go to ends at once, here and on the node', async (t) => {
+test('a backup that has no place to go to ends at once, here and on the node (slow)', async (t) => {
   const { url, service } = await openFake(t);
   const ended = Promise.withResolvers<void>();
   service.backupPieces = (async function* () {
@@ -203,7 +203,7 @@ async function clusterId(url: string): Promise<string> {
   return status.clusterId;
 }
 
-test('a cluster of three that is written to is copied; the copy becomes one of three, and one of one', async (t) => {
+test('a cluster of three that is written to is copied; the copy becomes one of three, and one of one (slow)', async (t) => {
   const path = await folder(t);
   const old = await placesOf(join(path, 'old'), ['a', 'b', 'c']);
   let running = await start(old);
@@ -259,7 +259,7 @@ test('a cluster of three that is written to is copied; the copy becomes one of t
   }
 });
 
-test('a node of the old cluster is refused by the restored one', async (t) => {
+test('a node of the old cluster is refused by the restored one (slow)', async (t) => {
   const path = await folder(t);
   const places = await placesOf(join(path, 'old'), ['a', 'b', 'c']);
   let running = await start(places);

@@ -21,7 +21,7 @@ function lines({ code, stdout, stderr }: Outcome): string[] {
 
 const columns = 'partition | step | voters then | learners then';
 
-test('the members of all partitions are changed and shown by commands', {
+test('the members of all partitions are changed and shown by commands (slow)', {
   timeout: 60_000,
 }, async () => {
   await using servers = new ServersInProcess();
@@ -143,7 +143,7 @@ test('a change that takes long is continued by further requests, and the user he
   assert.equal(requests, 4);
 });
 
-test('--watch shows the members again when they change, until it is interrupted', async (t) => {
+test('--watch shows the members again when they change, until it is interrupted (slow)', async (t) => {
   let answers = 0;
   const server = createServer((_, response) => {
     answers += 1;

@@ -39,7 +39,7 @@ function put(url: string, body: string): Promise<Response> {
   return fetch(url, { method: 'PUT', body });
 }
 
-test('what one node acknowledged, every node returns at once, and then locally too', async (t) => {
+test('what one node acknowledged, every node returns at once, and then locally too (slow)', async (t) => {
   const cluster = await openCluster(t);
   for (let round = 0; round < 30; round++) {
     const key = `k-${round % 7}`;
@@ -62,7 +62,7 @@ test('what one node acknowledged, every node returns at once, and then locally t
   }
 });
 
-test('of many who create one key at all nodes, exactly one succeeds', async (t) => {
+test('of many who create one key at all nodes, exactly one succeeds (slow)', async (t) => {
   const cluster = await openCluster(t);
   for (let round = 0; round < 5; round++) {
     const attempts = Array.from({ length: 12 }, (_, at) =>
@@ -92,7 +92,7 @@ test('a node that may not forward answers 421 with the leader, which takes the w
   }
 });
 
-test('leadership moves where it is told to, and every node learns of it', async (t) => {
+test('leadership moves where it is told to, and every node learns of it (slow)', async (t) => {
   const cluster = await openCluster(t);
   for (const to of nodeIds) {
     const status = await statusOf(urlAt(cluster, 0));
@@ -133,7 +133,7 @@ test('status shows every partition with one leader, the system partition too', a
   }
 });
 
-test('a log that has grown beyond the bound gets a checkpoint, and nothing is lost', async (t) => {
+test('a log that has grown beyond the bound gets a checkpoint, and nothing is lost (slow)', async (t) => {
   const cluster = await openCluster(t, { partitions: 1, checkpointBytes: 65_536 });
   const value = 'x'.repeat(4_000);
   for (let at = 0; at < 40; at++) {
@@ -149,7 +149,7 @@ test('a log that has grown beyond the bound gets a checkpoint, and nothing is lo
   }
 });
 
-test('the largest value goes through consensus and comes back', async (t) => {
+test('the largest value goes through consensus and comes back (slow)', async (t) => {
   const cluster = await openCluster(t, { partitions: 1 });
   const value = 'm'.repeat(1_048_576);
   const key = encodeURIComponent('k'.repeat(1_024));

@@ -21,7 +21,7 @@ async function openFake(t: TestContext): Promise<{ url: string; service: FakeSer
   return { url: `http://${api.endpoint}`, service };
 }
 
-test('output that nobody reads is no failure, and output without room is one', {
+test('output that nobody reads is no failure, and output without room is one (slow)', {
   skip: process.platform !== 'linux',
 }, () => {
   const words = [process.execPath, entryFile, '--version'];
@@ -63,7 +63,7 @@ test('help names every command, and a command’s help every option', async () =
   }
 });
 
-test('a wrong command line exits with 2 and says what would be right', async () => {
+test('a wrong command line exits with 2 and says what would be right (slow)', async () => {
   const cases: [string[], RegExp][] = [
     [['serve', '--partition', '3'], /unknown option '--partition'[\s\S]*valid options: --node-id/],
     [
@@ -110,7 +110,7 @@ test('certs dev writes what mutual TLS needs, and says how a node is started wit
   assert.ok(stdout.includes(`--node-id b --security mtls ${flags}`), stdout);
 });
 
-test('put, get, delete, status, members and transfer speak to a node and print what it says', async (t) => {
+test('put, get, delete, status, members and transfer speak to a node and print what it says (slow)', async (t) => {
   const { url, service } = await openFake(t);
   const at = ['--http', url];
   const written = await runCommand(['put', 'a/b', 'value', ...at]);
@@ -166,7 +166,7 @@ test('status says in words why the node failed, that the disk is full, and which
   assert.match(status, /^partition 1 stopped: the state machine failed$/m);
 });
 
-test('a key that paths do not have is written and listed; one that is no text is refused, and not changed', async (t) => {
+test('a key that paths do not have is written and listed; one that is no text is refused, and not changed (slow)', async (t) => {
   const { url, service } = await openFake(t);
   const { code, stderr } = await runCommand(['put', '--http', url, '--', '..', '-v']);
   assert.equal(code, 0, stderr);
@@ -197,7 +197,7 @@ test('a client command says that nothing listens', async (t) => {
   assert.doesNotMatch(nowhere.stderr, /cause/, 'the message says it');
 });
 
-test('an address that is taken ends a server with 1 and a readable message', async (t) => {
+test('an address that is taken ends a server with 1 and a readable message (slow)', async (t) => {
   const parent = mkdtempSync(join(tmpdir(), 'kommander-'));
   t.after(() => rmSync(parent, { recursive: true, force: true }));
   const { url } = await openFake(t);
@@ -252,7 +252,7 @@ test('commands ask with the token of a file or a variable, and say what is missi
   }
 });
 
-test('a server that other machines would reach without proof ends with 2 and says what to do', async () => {
+test('a server that other machines would reach without proof ends with 2 and says what to do (slow)', async () => {
   const flags = ['serve', '--node-id', 'a', '--members', 'a=127.0.0.1:8971', '--wal', 'memory'];
   const http = await startCommand([...flags, '--http', '0.0.0.0:0']);
   assert.match(http.stderr, /--http: .*0\.0\.0\.0:0, .*--http-token-file/);

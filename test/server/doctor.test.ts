@@ -98,7 +98,7 @@ test('a directory or a port that the start would refuse fails', async (t) => {
   assert.ok(!existsSync(b.data));
 });
 
-test('a running node is asked with its own token, and a wrong secret fails without disturbing the cluster', async (t) => {
+test('a running node is asked with its own token, and a wrong secret fails without disturbing the cluster (slow)', async (t) => {
   const [secretFile, other] = [scratchPath(t, 'secret'), scratchPath(t, 'other')];
   replaceFile(secretFile, '0123456789abcdef'.repeat(4));
   replaceFile(other, 'fedcba9876543210'.repeat(4));
@@ -131,7 +131,7 @@ test('a running node is asked with its own token, and a wrong secret fails witho
   await expect({ ...a, listen: free.listen, http: free.http }, /FAILED node .*log store open/);
 });
 
-test('a stopped node is compared with its cluster, and its files stay as they are', async (t) => {
+test('a stopped node is compared with its cluster, and its files stay as they are (slow)', async (t) => {
   const [a, b] = await pair(t);
   await using _ = await start(a);
   await expect(a, /FAILED node .*no cluster yet/, /unchecked versions no report from b/);
@@ -168,7 +168,7 @@ test('a stopped node is compared with its cluster, and its files stay as they ar
   );
 });
 
-test('a removed node fails, and is not missed by those that still list it', async (t) => {
+test('a removed node fails, and is not missed by those that still list it (slow)', async (t) => {
   const [a, b] = await pair(t);
   await using _ = await start(a);
   {
@@ -186,7 +186,7 @@ test('a removed node fails, and is not missed by those that still list it', asyn
   );
 });
 
-test('certificates are judged by their owner, their authority and their dates', async (t) => {
+test('certificates are judged by their owner, their authority and their dates (slow)', async (t) => {
   const [files, foreign] = [
     await testCertificates(t, ['a', 'b']),
     await testCertificates(t, ['b']),

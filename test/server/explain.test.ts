@@ -95,7 +95,7 @@ test('a process that is gone, another secret and another cluster are told apart,
   await blamesC([a, await open('c', secret('x'), { partitions: 7 })], 'node-mismatched');
 });
 
-test('an expired certificate, a foreign one and none are told apart, from both sides', async (t) => {
+test('an expired certificate, a foreign one and none are told apart, from both sides (slow)', async (t) => {
   const open = await opener(t);
   const filesOf = await testCertificates(t, ['a', 'b']);
   const a = await open('a', { mode: 'mtls', ...filesOf('a') });

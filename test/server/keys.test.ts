@@ -56,7 +56,7 @@ test('no key in an answer steers a terminal', async (t) => {
   }
 });
 
-test('a node without a cluster does not pass for an empty store', async (t) => {
+test('a node without a cluster does not pass for an empty store (slow)', async (t) => {
   const [a, b] = await freePorts(2);
   const members = { a: `127.0.0.1:${a}`, b: `127.0.0.1:${b}` };
   const server = await openServer(serveOptions('a', members), () => {});

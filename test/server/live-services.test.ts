@@ -1,5 +1,6 @@
 // A registry of live services from programs that run no node, with real processes: the client,
 // plain HTTP and `kommander keep`, through a killed leader.
+// Slow: it waits for real leases to end.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

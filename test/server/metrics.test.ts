@@ -10,7 +10,6 @@ import { findingCauses } from '../../src/node/shared/api/causes.ts';
 import { openHttpApi } from '../../src/server/http/api.ts';
 import { prometheusName, underscored } from '../../src/server/http/operators/metrics/names.ts';
 import { inDirectory, read, root } from '../support/pages.ts';
-import { onlyInSoak } from '../support/test-size.ts';
 import { singleServer } from './in-process.ts';
 
 const withPromtool = {
@@ -92,18 +91,18 @@ test('queries use only labels of their metrics, and causes that exist', () => {
   );
 });
 
-test('the alerts are valid, and fire as their tests say', withPromtool, () => {
+test('the alerts are valid, and fire as their tests say (slow)', withPromtool, () => {
   promtool(['check', 'config', 'prometheus.yml']);
   promtool(['check', 'rules', '--lint-fatal', 'alerts.yml']);
   promtool(['test', 'rules', 'alerts.test.yml']);
 });
 
-test("queries also find the names of OpenTelemetry's exporter, which have no unit", async (t) => {
+test("queries also find the names of OpenTelemetry's exporter, which have no unit (slow)", async (t) => {
   const rules = read('deploy/prometheus/alerts.yml');
   const queries = targets(read('deploy/grafana/kommander.json')).map(({ expr }) => expr);
   for (const query of [rules.replaceAll(/description: .*/g, ''), ...queries])
     assert.doesNotMatch(query, /kommander_\w+_(?:seconds|bytes)/);
-  await t.test('the alerts fire for them too', { skip: onlyInSoak.skip || withPromtool.skip }, () =>
+  await t.test('the alerts fire for them too', withPromtool, () =>
     inDirectory(async (directory) => {
       const cases = read('deploy/prometheus/alerts.test.yml');
       const bare = cases.replaceAll(/(series: kommander_\w+)_(?:seconds|bytes)/g, '$1');

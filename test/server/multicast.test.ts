@@ -1,6 +1,7 @@
 // Servers that know each other's ids and nothing else: they find each other by multicast on the
 // loopback interface, go on when one comes back elsewhere, and do not take in whoever was not
 // named.
+// Slow: its servers are processes.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';

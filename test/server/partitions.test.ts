@@ -26,7 +26,7 @@ async function openFake(t: TestContext, count: number): Promise<[string, FakeSer
   return [`http://${api.endpoint}`, service];
 }
 
-test('a node without a replica of a partition', async (t) => {
+test('a node without a replica of a partition (slow)', async (t) => {
   await using servers = new ServersInProcess();
   const [one, two] = await freePorts(2);
   const members = `a=127.0.0.1:${one},b=127.0.0.1:${two}`;

@@ -1,4 +1,5 @@
 // Servers as processes with a durable log: what a signal, a kill and a restart may and may not do.
+// Slow: it starts and kills processes.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,4 +1,5 @@
 // A node of real processes that loses its disk under load, and comes back as another replica.
+// Slow: its servers are processes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
 // `kommander recover` on the directories of servers, one of each engine.
+// Slow: it waits for the real time-outs of a lost cluster.
 
 import assert from 'node:assert/strict';
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';

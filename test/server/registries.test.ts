@@ -1,5 +1,6 @@
 // Servers that know each other's ids and a registry: they find each other in it, go on while it is
 // down, and find a member that comes back elsewhere.
+// Slow: it starts real registries and servers.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +14,6 @@ import {
   skipWithout,
   startServer,
 } from '../support/registry-servers.ts';
-import { onlyInSoak } from '../support/test-size.ts';
 import { ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady } from './support.ts';
@@ -26,8 +26,7 @@ for (const [command, discoveryAt] of [
   ],
   [etcdCommand, (port: number) => `etcd://127.0.0.1:${port}?cluster=orders`],
 ] as const) {
-  const isLeftOut = command === etcdCommand && onlyInSoak.skip;
-  const limits = { skip: isLeftOut || skipWithout(command.command), timeout: 120_000 };
+  const limits = { skip: skipWithout(command.command), timeout: 120_000 };
   test(
     `servers form a cluster through ${command.command}, and go on without it`,
     limits,

@@ -71,7 +71,7 @@ function keyOf(file: string): string {
   return fingerprintOf(new X509Certificate(readFileSync(file)));
 }
 
-test('a reload changes level and tokens, and names what needs a restart until it is undone', async (t) => {
+test('a reload changes level and tokens, and names what needs a restart until it is undone (slow)', async (t) => {
   const { open, file } = await openFixture(t);
   const { url, reload, levels } = await open('a', { httpTokenFile: file('one', one) });
   const changes = { logLevel: 'debug', httpTokenFile: file('two', two) };
@@ -87,7 +87,7 @@ test('a reload changes level and tokens, and names what needs a restart until it
   assert.equal(await accepts(url, one), false, 'a reload never removes a protection');
 });
 
-test('one bad setting or file changes nothing, and --check refuses it too', async (t) => {
+test('one bad setting or file changes nothing, and --check refuses it too (slow)', async (t) => {
   const { open, file, tls } = await openFixture(t);
   const [httpTokenFile, secretFile] = [file('one', one), file('secret', one)];
   const a = await open('a', { security: 'shared-secret', httpTokenFile, secretFile, ...tls('a') });
@@ -129,7 +129,7 @@ test('both ports show the new certificate as soon as the reload is logged', asyn
   }
 });
 
-test('a node with the wrong secret and pins finds its cluster after a reload', async (t) => {
+test('a node with the wrong secret and pins finds its cluster after a reload (slow)', async (t) => {
   const { open, file, tls, members } = await openFixture(t);
   const keys = { a: keyOf(tls('a').tlsCertificate), b: keyOf(tls('b').tlsCertificate) };
   const right = { secretFile: file('one', one), tlsPins: file('pins', JSON.stringify(keys)) };

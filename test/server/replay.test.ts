@@ -144,7 +144,7 @@ test('a file that is none, or a number that is none, is refused in words', async
   }
 });
 
-test('a server whose replica stops leaves evidence in its data directory, which replay reads', async (t) => {
+test('a server whose replica stops leaves evidence in its data directory, which replay reads (slow)', async (t) => {
   const data = join(temporaryDirectory(t), 'a');
   const [port] = await freePorts(1);
   const members = { a: `127.0.0.1:${port}` };

@@ -1,4 +1,5 @@
 // `kommander serve --nodes` and `startNodes`: the options of each node, and real processes.
+// Slow: its nodes are processes.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

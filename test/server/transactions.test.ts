@@ -1,4 +1,5 @@
 // Transactions and ranges on real processes, through the death of a leader.
+// Slow: its servers are processes.
 
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 // A seed is a run: the same events in the same order, byte for byte, again and again, on every
 // version of Node.js that the library supports. Otherwise a failing seed would prove nothing.
+// Slow: it runs each seed several times.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -9,14 +9,14 @@ import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
-test('nodes join, leave and move among faults, and the cluster comes to rest', async () => {
+test('nodes join, leave and move among faults, and the cluster comes to rest (slow)', async () => {
   const faults = { ...profiles.fleet, offPercent: 0, gapMs: [150] };
   const sum = await reached('fleet', seedsOf(3, 200), { faults, nodes: 5, durationMs: 6_000 });
   for (const state of ['joinedAsVoter', 'removedStopped', 'moveCommitted', 'callRepeated'] as const)
     assert.ok(sum[state] > 0, state);
 });
 
-test('nodes that crash and are cut off while they form a cluster form only one', async () => {
+test('nodes that crash and are cut off while they form a cluster form only one (slow)', async () => {
   const weights = {
     crashInWrite: 6,
     crash: 1,
@@ -36,7 +36,7 @@ test('nodes that crash and are cut off while they form a cluster form only one',
   assert.ok(sum.founded > 0);
 });
 
-test('a write that a lone replica stored while it died is part of the history', async () => {
+test('a write that a lone replica stored while it died is part of the history (slow)', async () => {
   await reached('fleet', [1_441], { durationMs: 20_000 });
 });
 

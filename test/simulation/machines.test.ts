@@ -27,7 +27,7 @@ import {
 import { watchedLog } from '../../src/testing/simulation/records/watched-log.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
-import { onlyInSoak, sized } from '../support/test-size.ts';
+import { sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {
@@ -169,7 +169,7 @@ function sumOf(results: readonly SimulationResult[]) {
   return sum;
 }
 
-test('machines with a store of their own crash and fail in their work, and nothing is given to them twice or never', async () => {
+test('machines with a store of their own crash and fail in their work, and nothing is given to them twice or never (slow)', async () => {
   const states = ['machineAhead', 'machineBehind', 'machineFailed'] as const;
   const sum = sumOf(await runsOf('onDisk', states));
   for (const state of states) {
@@ -177,7 +177,7 @@ test('machines with a store of their own crash and fail in their work, and nothi
   }
 });
 
-test('logs without a machine are compacted as their option says, and all members are told the same', async () => {
+test('logs without a machine are compacted as their option says, and all members are told the same (slow)', async () => {
   for (const logOnlyCompaction of ['slowest', 'checkpoint'] as const) {
     const own = logOnlyCompaction === 'slowest' ? 'logOnlyHeld' : 'logOnlySkipped';
     const results = await runsOf('none', ['logOnlyCompacted', own], {
@@ -192,7 +192,7 @@ test('logs without a machine are compacted as their option says, and all members
   }
 });
 
-test('a machine whose store does not get all of its state is found', onlyInSoak, async () => {
+test('a machine whose store does not get all of its state is found (slow)', async () => {
   const forgetful = (): ReturnType<typeof keyValueMachine> => {
     const machine = keyValueMachine();
     return {

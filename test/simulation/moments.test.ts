@@ -23,7 +23,7 @@ const reached: Readonly<Partial<Record<FaultKind, readonly CoverageState[]>>> = 
 };
 
 for (const [kind, states] of Object.entries(reached)) {
-  test(`the fault ${kind} alone leads to ${states.join(' and ')}`, async () => {
+  test(`the fault ${kind} alone leads to ${states.join(' and ')} (slow)`, async () => {
     const faults = { ...profiles.moments, weights: { [kind]: 1 }, offPercent: 0, gapMs: [500] };
     const sum = newCoverage();
     for (let seed = 1; seed <= seedsMax; seed++) {

@@ -1,5 +1,6 @@
 // The simulator over whole nodes, as every change has to pass it: some seeds of the quick profile;
 // at full size many, and the other profiles too. A failing seed prints the command that repeats it.
+// Slow: each seed is a long run.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

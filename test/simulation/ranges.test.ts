@@ -33,13 +33,13 @@ async function reach(
   assert.deepEqual(missing, []);
 }
 
-test('partitions are split, merged and moved among faults, and every write stays with its key', () =>
+test('partitions are split, merged and moved among faults, and every write stays with its key (slow)', () =>
   reach('ranges', ['splitDone', 'mergeDone', 'ambushed', 'replicaReleased', 'replicaBalanced']));
 
-test('nodes join while partitions are split', () =>
+test('nodes join while partitions are split (slow)', () =>
   reach('elastic', ['splitDone', 'learnerPromoted']));
 
-test('named machines get their partitions among faults, and keep their keys apart', () =>
+test('named machines get their partitions among faults, and keep their keys apart (slow)', () =>
   reach('named', ['writeForwarded'], 1_500));
 
 test('partitions fall asleep and wake up among faults', () =>
@@ -74,6 +74,6 @@ test('partitions that change need machines with ranges, operations with keys, an
   await assert.rejects(simulate(keyValueProof(1, 'ranges', { faults })), /splitRange and rot/);
 });
 
-test('a node that leaves takes no substitute that was demoted meanwhile', async () => {
+test('a node that leaves takes no substitute that was demoted meanwhile (slow)', async () => {
   await reached('elastic', [61_003], {});
 });

@@ -1,5 +1,6 @@
 // The simulator finds the seeded bugs that it finds most quickly, and at full size all of them, as
 // `npm run seeded-bugs` does.
+// Slow: each bug needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -6,7 +6,7 @@ import { command, defineMachine } from '../../src/index.ts';
 import { simulate } from '../../src/testing/index.ts';
 
 for (const faults of ['swarm', 'ranges'] as const) {
-  test(`the commands, refusals and timers of a service run in the profile ${faults}`, async () => {
+  test(`the commands, refusals and timers of a service run in the profile ${faults}${faults === 'swarm' ? ' (slow)' : ''}`, async () => {
     let releasedCount = 0;
     const halls = defineMachine({
       initial: () => ({ held: new Map<string, number>() }),

@@ -84,7 +84,7 @@ async function firstViolation(
   throw new assert.AssertionError({ message: `no seed up to ${seedMax} found the bug` });
 }
 
-test('a machine that is right breaks no rule', async () => {
+test('a machine that is right breaks no rule (slow)', async () => {
   let operationCount = 0;
   for (let seed = 1; seed <= 2; seed++) {
     const result = await simulate(
@@ -184,7 +184,7 @@ test('a machine that throws is found: its replica must not stop', async () => {
   assert.match(violation?.message ?? '', /A replica stops only when[\s\S]*failed on entries/);
 });
 
-test('a machine that answers with what is old is found by the model', async () => {
+test('a machine that answers with what is old is found by the model (slow)', async () => {
   /** Answers every third read of a key with the value before the last one. */
   const stale = (): KeyValueMachine => {
     const machine = keyValueMachine();
@@ -212,7 +212,7 @@ test('a machine that answers with what is old is found by the model', async () =
   assert.match(report, /no order of the operations on \d\/\d explains/);
 });
 
-test('a machine without snapshots is simulated too', async () => {
+test('a machine without snapshots is simulated too (slow)', async () => {
   const { report } = await simulate(
     counterRun(3, () => {
       const machine = counter((total, entry) => total + numberIn(entry));
@@ -222,7 +222,7 @@ test('a machine without snapshots is simulated too', async () => {
   assert.equal(report, undefined);
 });
 
-test('a failing run is made smaller, and the smaller one breaks the same rule', async () => {
+test('a failing run is made smaller, and the smaller one breaks the same rule (slow)', async () => {
   const forgetful = (): Counter => ({
     ...counter((total, entry) => total + numberIn(entry)),
     restore: () => {},
@@ -244,7 +244,7 @@ test('a failing run is made smaller, and the smaller one breaks the same rule', 
   assert.equal(again.report, smaller.report);
 });
 
-test('a run that breaks no rule cannot be made smaller', async () => {
+test('a run that breaks no rule cannot be made smaller (slow)', async () => {
   await assert.rejects(
     shrink(() => counterRun(1, () => counter((total, entry) => total + numberIn(entry)))),
     /seed 1 breaks no rule/,
@@ -301,7 +301,7 @@ test('options that are not valid are refused, by name', async () => {
   await refusal({ faults: 'none' as ProfileName });
 });
 
-test('the model of the key-value workload takes what its machine does', async () => {
+test('the model of the key-value workload takes what its machine does (slow)', async () => {
   const result = await simulate(keyValueProof(2, 'calm', { durationMs: 5_000 }));
   assert.equal(result.isHistoryChecked, true);
   assert.ok(keyValueModel().keyOf !== undefined);

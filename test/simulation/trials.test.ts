@@ -8,7 +8,6 @@ import type { TrialKind } from '../../src/testing/simulation/plan/fault-kinds.ts
 import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel } from '../support/models.ts';
-import { sized } from '../support/test-size.ts';
 import { modelProof } from './models/support/play.ts';
 
 /** Runs seeds until one has reached the state, or the model's counter. */
@@ -30,20 +29,14 @@ async function expectReached(kind: TrialKind, wanted: string, durationMs: number
 test('beside a sick node, callers are served and its feeds do not fall silent', () =>
   expectReached('sickNode', 'followed', 5_000));
 
-const slower = { skip: sized<string | false>('only in a soak', false) };
+test('a sick node takes no lock or job in vain (slow)', () =>
+  expectReached('sickNode', 'notTakenInVain', 15_000));
 
-test('a sick node takes no lock or job in vain', slower, () =>
-  expectReached('sickNode', 'notTakenInVain', 15_000),
-);
+test('a follower that is faster than the writes catches up (slow)', () =>
+  expectReached('catchUp', 'caughtUp', 15_000));
 
-test('a follower that is faster than the writes catches up', slower, () =>
-  expectReached('catchUp', 'caughtUp', 15_000),
-);
+test('a node that leads after its clock was wrong expires nothing early (slow)', () =>
+  expectReached('wrongClock', 'ledAfterWrongClock', 15_000));
 
-test('a node that leads after its clock was wrong expires nothing early', slower, () =>
-  expectReached('wrongClock', 'ledAfterWrongClock', 15_000),
-);
-
-test('changes during a readmission cost no voter', slower, () =>
-  expectReached('slowReadmission', 'changedInReadmission', 15_000),
-);
+test('changes during a readmission cost no voter (slow)', () =>
+  expectReached('slowReadmission', 'changedInReadmission', 15_000));

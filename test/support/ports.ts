@@ -2,34 +2,52 @@
 // test of another process could get between the moment a port is found free and the moment the
 // server takes it; and every process looks in a range of its own.
 
-import { createServer } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import process from 'node:process';
 
 /** Above 10,080, which `fetch` refuses. */
 const firstPort = 10_100;
-const portsPerProcess = 30;
-const rangeCount = 697;
+const portsPerProcess = 60;
+const rangeCount = 347;
 
-const start = firstPort + (process.pid % rangeCount) * portsPerProcess;
+/** The first port of this process's range. */
+let range: Promise<number> | undefined;
 let taken = 0;
 
 /** Loopback ports that nobody listens at, and that no other test will ask for soon. */
 export async function freePorts(count: number): Promise<readonly number[]> {
+  range ??= claimRange();
+  const start = await range;
   const ports: number[] = [];
   for (let tries = 0; ports.length < count; tries++) {
     if (tries > portsPerProcess) throw new Error(`no ${count} free ports from ${start} on`);
-    const port = start + (taken++ % portsPerProcess);
+    const port = start + 1 + (taken++ % (portsPerProcess - 1));
     if (await isFree(port)) ports.push(port);
   }
   return ports;
 }
 
-function isFree(port: number): Promise<boolean> {
-  const { promise, resolve } = Promise.withResolvers<boolean>();
-  const server = createServer();
-  server.on('error', () => resolve(false));
-  server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
+/** A range belongs to the process that listens at its first port. */
+async function claimRange(): Promise<number> {
+  for (let tries = 0; tries < rangeCount; tries++) {
+    const start = firstPort + ((process.pid + tries) % rangeCount) * portsPerProcess;
+    if ((await tryListen(start))?.unref() !== undefined) return start;
+  }
+  throw new Error('all ranges of ports are taken');
+}
+
+async function isFree(port: number): Promise<boolean> {
+  const server = await tryListen(port);
+  await server?.[Symbol.asyncDispose]();
+  return server !== undefined;
+}
+
+function tryListen(port: number): Promise<Server | undefined> {
+  const { promise, resolve } = Promise.withResolvers<Server | undefined>();
+  const server = createServer((socket) => socket.destroy());
+  server.on('error', () => resolve(undefined));
+  server.listen(port, '127.0.0.1', () => resolve(server));
   return promise;
 }
 

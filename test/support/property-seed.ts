@@ -1,5 +1,5 @@
 // Property tests draw from the seed of the run, so that a run of the tests is repeated by running
-// them again. A failing property prints its seed and path. Loaded by `scripts/test.mjs` with
+// them again. A failing property prints its seed and path. Loaded by `scripts/test-runner.mjs` with
 // --import.
 
 import fc from 'fast-check';

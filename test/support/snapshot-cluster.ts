@@ -38,10 +38,8 @@ export function counting(pieces: number, over: Partial<StateMachine> = {}): Coun
       for await (const piece of data) {
         bytes += piece.byteLength;
         machine.count = piece[0] ?? 0;
-        assert.ok(
-          piece.every((byte) => byte === machine.count),
-          'all pieces are of one state',
-        );
+        const expected = Buffer.alloc(piece.byteLength, machine.count);
+        assert.ok(expected.equals(piece), 'all pieces are of one state');
       }
       assert.equal(bytes, pieces * pieceBytes);
       machine.restoreCount += 1;

@@ -1,7 +1,7 @@
 // Node's test runner follows every promise, to know to which test an unexpected error belongs. That
 // is up to half of what a test costs that awaits much. The runner needs it while files declare
 // tests inside of others; from then on it is switched off. An error that nobody awaits fails the
-// run as before. Loaded by `scripts/test.mjs` with --import.
+// run as before. Loaded by `scripts/test-runner.mjs` with --import.
 
 import { type AsyncHook, createHook } from 'node:async_hooks';
 

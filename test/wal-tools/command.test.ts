@@ -78,7 +78,7 @@ async function nodeStore(path: string, engine = 'rocksdb', machine?: StateMachin
   await node.close();
 }
 
-test('inspect shows whose store it is, every partition, and entries; it writes nothing', async (t) => {
+test('inspect shows whose store it is, every partition, and entries; it writes nothing (slow)', async (t) => {
   const path = join(await newDirectory(t), 'store');
   await nodeStore(path);
   const before = await fingerprint(path);
@@ -137,7 +137,7 @@ test('inspect shows whose store it is, every partition, and entries; it writes n
   assert.deepEqual(await fingerprint(path), before);
 });
 
-test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it could not look', async (t) => {
+test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it could not look (slow)', async (t) => {
   const directory = await newDirectory(t);
   const path = join(directory, 'store');
   await nodeStore(path);
@@ -194,7 +194,7 @@ test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it coul
 });
 
 for (const engine of Object.keys(durableEngines)) {
-  test(`a ${engine} store that a node has open is locked for the tools, and one that they read is locked for nodes`, async (t) => {
+  test(`a ${engine} store that a node has open is locked for the tools, and one that they read is locked for nodes (slow)`, async (t) => {
     const path = join(await newDirectory(t), 'store');
     await nodeStore(path, engine);
     const module = JSON.stringify(
@@ -259,7 +259,7 @@ for (const engine of Object.keys(durableEngines)) {
   });
 }
 
-test('a partition that vanished, or whose hard state is older than its log, is damage that no repair takes', async (t) => {
+test('a partition that vanished, or whose hard state is older than its log, is damage that no repair takes (slow)', async (t) => {
   const path = join(await newDirectory(t), 'store');
   await nodeStore(path);
   const key = partitionKey(KeyKind.hardState, 1);
@@ -296,7 +296,7 @@ test('a store whose restore from a backup was interrupted is not whole: no node 
   assert.match(found.stdout, /^damaged: the store: the restore of a backup .* was interrupted/m);
 });
 
-test('verify of a SQLite store names partition, index and table of a damaged row, and says it when it is no database', async (t) => {
+test('verify of a SQLite store names partition, index and table of a damaged row, and says it when it is no database (slow)', async (t) => {
   const directory = await newDirectory(t);
   const path = join(directory, 'store');
   await nodeStore(path, 'sqlite');
@@ -325,7 +325,7 @@ test('verify of a SQLite store names partition, index and table of a damaged row
 });
 
 for (const engine of Object.keys(durableEngines)) {
-  test(`verify of a ${engine} store reads the snapshots, to their last byte; neither repair nor convert takes a damaged one`, async (t) => {
+  test(`verify of a ${engine} store reads the snapshots, to their last byte; neither repair nor convert takes a damaged one (slow)`, async (t) => {
     const directory = await newDirectory(t);
     const path = join(directory, 'store');
     const state = new Uint8Array(700_000).fill(7);
@@ -373,7 +373,7 @@ for (const engine of Object.keys(durableEngines)) {
   });
 }
 
-test('convert makes a new store that a node opens, and leaves the old one alone', async (t) => {
+test('convert makes a new store that a node opens, and leaves the old one alone (slow)', async (t) => {
   const directory = await newDirectory(t);
   const [from, to] = [join(directory, 'from'), join(directory, 'new', 'to')];
   await nodeStore(from);
@@ -427,7 +427,7 @@ test('a wrong command line exits with 2 and says what would be right', async () 
 });
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  test(`a tool that ${signal} ends leaves no copy of a store behind`, async (t) => {
+  test(`a tool that ${signal} ends leaves no copy of a store behind (slow)`, async (t) => {
     const directory = await newDirectory(t);
     const [path, temporary] = [join(directory, 'store'), join(directory, 'tmp')];
     await mkdir(temporary);

@@ -68,7 +68,7 @@ async function checkEntries(wal: Wal, model: WalModel): Promise<void> {
 
 for (const engine of Object.keys(durableEngines)) {
   for (const seed of seedsOf(2, 50)) {
-    test(`a copy has all that a ${engine} store of random batches has (seed ${seed})`, async (t) => {
+    test(`a copy has all that a ${engine} store of random batches has (seed ${seed}) (slow)`, async (t) => {
       const path = await newDirectory(t);
       const model = await fillRandom(path, engine, seed);
       const before = await fingerprint(path);
@@ -85,7 +85,7 @@ for (const engine of Object.keys(durableEngines)) {
   }
 
   for (const target of Object.keys(durableEngines)) {
-    test(`convert carries the log and its snapshots from ${engine} to ${target}`, async (t) => {
+    test(`convert carries the log and its snapshots from ${engine} to ${target} (slow)`, async (t) => {
       const directory = await newDirectory(t);
       const [from, to] = [join(directory, 'from'), join(directory, 'to')];
       const model = await fillRandom(from, engine, 7);
@@ -142,7 +142,7 @@ async function surveyed(path: string): Promise<StoreSurvey> {
   }
 }
 
-test('every difference between two stores is found', async (t) => {
+test('every difference between two stores is found (slow)', async (t) => {
   const path = await newDirectory(t);
   const hardState = { term: 2, votedFor: 1, commitIndex: 3 };
   const fill =
@@ -165,7 +165,7 @@ test('every difference between two stores is found', async (t) => {
   }
 });
 
-test('a store is one only when all is written and compared: until then it is refused, and a failure leaves nothing', async (t) => {
+test('a store is one only when all is written and compared: until then it is refused, and a failure leaves nothing (slow)', async (t) => {
   const path = await newDirectory(t);
   const [source, draft, target] = ['source', 'draft', 'target'].map((name) => join(path, name)) as [
     string,

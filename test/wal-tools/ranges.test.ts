@@ -39,7 +39,7 @@ async function store({ disk }: Seat, path: string): Promise<void> {
   await target.close();
 }
 
-test('a store with retired, released, sealed and split partitions is shown, verified and converted', async (t) => {
+test('a store with retired, released, sealed and split partitions is shown, verified and converted (slow)', async (t) => {
   await using cluster = await counterCluster({ partitions: 3 });
   const node = cluster.node('a');
   await cluster.countAll('a');

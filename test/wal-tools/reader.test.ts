@@ -188,7 +188,7 @@ async function movedMark(path: string): Promise<Uint8Array> {
 }
 
 for (const { name, places: expected, operations } of rowDamages) {
-  test(`damage is found with its place, and the rest is read: ${name}`, async (t) => {
+  test(`damage is found with its place, and the rest is read: ${name} (slow)`, async (t) => {
     const path = await newDirectory(t);
     await fillThree(path);
     await tamper(path, ...(await operations(path)));
@@ -264,7 +264,7 @@ test('a damaged block with records of partitions may have held votes', async (t)
   assert.equal(found.partitions.at(-1)?.lastIndex, 400);
 });
 
-test('damage in the middle of a log is reported every time, and a torn write at its end is not', async (t) => {
+test('damage in the middle of a log is reported every time, and a torn write at its end is not (slow)', async (t) => {
   const directory = await newDirectory(t);
   const path = join(directory, 'killed');
   await fillStore(join(directory, 'alive'), async (wal) => {
@@ -296,7 +296,7 @@ test('damage in the middle of a log is reported every time, and a torn write at 
   }
 });
 
-test('a store without the file that says which others count is damaged, not empty', async (t) => {
+test('a store without the file that says which others count is damaged, not empty (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillThree(path);
   await rm(join(path, 'CURRENT'));
@@ -315,7 +315,7 @@ test('a store without its log is damaged, and what is in its tables is read', as
   assert.deepEqual(found.partitions, whole.partitions);
 });
 
-test('a store that RocksDB does not open at all is one damage with the file', async (t) => {
+test('a store that RocksDB does not open at all is one damage with the file (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillThree(path);
   await reopen(path);

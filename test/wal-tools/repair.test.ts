@@ -260,7 +260,7 @@ function rowAt(partitionId: number, index: number): string {
 }
 
 for (const engine of ['rocksdb', 'segment', 'sqlite'] as const) {
-  test(`a node with damaged entries in its ${engine} store does not start; repaired from its peers it starts and has the same data`, async (t) => {
+  test(`a node with damaged entries in its ${engine} store does not start; repaired from its peers it starts and has the same data (slow)`, async (t) => {
     const { damage, damageHead, remove } = damagedEngines[engine];
     const cluster = await openCluster(t, 2, engine);
     await cluster.write('one', 60);
@@ -313,7 +313,7 @@ for (const engine of ['rocksdb', 'segment', 'sqlite'] as const) {
   });
 }
 
-test('what was damaged beyond the own commit index waits until the cluster has committed as much', async (t) => {
+test('what was damaged beyond the own commit index waits until the cluster has committed as much (slow)', async (t) => {
   const cluster = await openCluster(t, 1);
   await cluster.write('one', 10);
   await cluster.makeLeader('a', 1);
@@ -345,7 +345,7 @@ test('what was damaged beyond the own commit index waits until the cluster has c
   assert.deepEqual(await cluster.contents('c'), await cluster.contents('a'));
 });
 
-test('a repaired log ends before a merge whose source the store lacks, and the node catches up by a snapshot', async (t) => {
+test('a repaired log ends before a merge whose source the store lacks, and the node catches up by a snapshot (slow)', async (t) => {
   const cluster = await openCluster(t);
   await cluster.write('one', 6);
   for (const partitionId of [0, 1, 2]) await cluster.makeLeader('a', partitionId);
@@ -389,7 +389,7 @@ test('a repaired log ends before a merge whose source the store lacks, and the n
   assert.deepEqual(contents, await cluster.contents('a'));
 });
 
-test('a log whose end is unknown is only replaced with one of a later term, in which the node has not voted', async (t) => {
+test('a log whose end is unknown is only replaced with one of a later term, in which the node has not voted (slow)', async (t) => {
   const cluster = await openCluster(t, 1);
   await cluster.write('one', 10);
   await cluster.makeLeader('a', 1);
@@ -419,7 +419,7 @@ test('a log whose end is unknown is only replaced with one of a later term, in w
   assert.deepEqual(await cluster.contents('c'), await cluster.contents('a'));
 });
 
-test('nodes of other clusters, the node itself and peers without the entries are refused; an interrupted replacement is completed', async (t) => {
+test('nodes of other clusters, the node itself and peers without the entries are refused; an interrupted replacement is completed (slow)', async (t) => {
   const cluster = await openCluster(t, 1);
   await cluster.write('one', 10);
   const foreign = await openHttpApi({ listen: '127.0.0.1:0' });

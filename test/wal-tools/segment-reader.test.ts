@@ -67,7 +67,7 @@ async function hasRecords(file: string): Promise<boolean> {
 }
 
 for (const seed of [1, 2, 3, 4]) {
-  test(`all that random batches left in segments is found and copied (seed ${seed})`, async (t) => {
+  test(`all that random batches left in segments is found and copied (seed ${seed}) (slow)`, async (t) => {
     const path = await newDirectory(t);
     const model = await fillRandom(path, seed);
     assert.ok((await segmentsOf(path)).length > 1);
@@ -90,7 +90,7 @@ for (const seed of [1, 2, 3, 4]) {
   });
 }
 
-test('a flipped bit anywhere in a segment is reported, or changes nothing of what is read', async (t) => {
+test('a flipped bit anywhere in a segment is reported, or changes nothing of what is read (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillRandom(path, 5);
   const clean = await survey(path);
@@ -139,7 +139,7 @@ async function flip(path: string, text: string, offset = 0): Promise<string> {
   throw new Error(`no segment holds "${text}"`);
 }
 
-test('damaged payloads are reported with their entries and file, and everything else is read', async (t) => {
+test('damaged payloads are reported with their entries and file, and everything else is read (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillRuns(path);
   const files = [
@@ -185,7 +185,7 @@ test('a record that is not whole, and a file that is missing, may have held anyt
   assert.equal(other.partitions[0]?.lastIndex, 1_000);
 });
 
-test('an oldest file of which nothing is left is damage: it may have held a vote', async (t) => {
+test('an oldest file of which nothing is left is damage: it may have held a vote (slow)', async (t) => {
   const path = await newDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
@@ -273,7 +273,7 @@ test('missing files at the end are reported if something proves that they existe
   );
 });
 
-test('a store goes from engine to engine and back, and is what it was', async (t) => {
+test('a store goes from engine to engine and back, and is what it was (slow)', async (t) => {
   const directory = await newDirectory(t);
   const [first, second, third] = ['one', 'two', 'three'].map((name) => join(directory, name)) as [
     string,

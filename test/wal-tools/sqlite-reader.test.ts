@@ -78,7 +78,7 @@ function record(column: 'hard_state' | 'compaction') {
   return { table: 'partitions', column, where: 'partition_id = 2' };
 }
 
-test('a whole store is found as it was written, and nothing of it changes', async (t) => {
+test('a whole store is found as it was written, and nothing of it changes (slow)', async (t) => {
   const path = await threePartitions(t);
   assert.ok(!(await readdir(path)).includes(journalName));
   const before = await fingerprint(path);
@@ -239,7 +239,7 @@ const rowDamages: readonly {
 ];
 
 for (const { name, places: expected, damage } of rowDamages) {
-  test(`damage in a SQLite store is found with its place, and the rest is read: ${name}`, async (t) => {
+  test(`damage in a SQLite store is found with its place, and the rest is read: ${name} (slow)`, async (t) => {
     const path = await threePartitions(t);
     await damage(path);
     const before = await fingerprint(path);
@@ -341,7 +341,7 @@ test('a store of which a node was killed before it had made its tables is whole 
   assert.deepEqual([damages, partitions], [[], []]);
 });
 
-test('damage in the middle of a journal is reported every time, and a torn write at its end is not', async (t) => {
+test('damage in the middle of a journal is reported every time, and a torn write at its end is not (slow)', async (t) => {
   const path = await killedStore(t);
   const journal = join(path, journalName);
   const bytes = await readFile(journal);
@@ -368,7 +368,7 @@ test('damage in the middle of a journal is reported every time, and a torn write
   }
 });
 
-test('a flipped bit anywhere in a database is reported, or changes nothing of what is read', async (t) => {
+test('a flipped bit anywhere in a database is reported, or changes nothing of what is read (slow)', async (t) => {
   const path = await threePartitions(t);
   const clean = await survey(path);
   const file = join(path, databaseName);

@@ -1,5 +1,6 @@
 // One real cluster for all tests, since a thread is costly to start: a and b have the option
 // `worker`, and c has not.
+// Slow: its nodes are threads, and it waits for real time-outs.
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';

@@ -70,7 +70,7 @@ test('a thrown value that is not an error is logged unchanged', () => {
   assert.equal(line?.error, 'only text');
 });
 
-test('a log without a reader does not keep the process from ending', async () => {
+test('a log without a reader does not keep the process from ending (slow)', async () => {
   const source = `
     import { setTimeout } from 'node:timers/promises';
     import { openLog } from ${JSON.stringify(new URL('log.ts', import.meta.url))};

@@ -126,7 +126,7 @@ async function merge(target: Side, source: Side, isCopied: boolean): Promise<voi
 }
 
 for (const seed of [1, 2, 3]) {
-  test(`a machine is a sorted Map through snapshots, splits and merges (seed ${seed})`, async () => {
+  test(`a machine is a sorted Map through snapshots, splits and merges (seed ${seed})${seed > 1 ? ' (slow)' : ''}`, async () => {
     const random = seededRandom(seed);
     const first = emptySide();
     let second: Side | undefined;

@@ -18,7 +18,7 @@ function check(to: object, more: Partial<DeploymentCheck<typeof v1, typeof v1>> 
   });
 }
 
-test('a new version passes, with its way back, and its new command is refused only until the switch', async () => {
+test('a new version passes, with its way back, and its new command is refused only until the switch (slow)', async () => {
   const commands = { ...adding(1), total: ({ total }: { total: number }) => total };
   const v2 = defineMachine({ version: 2, previous: v1, initial, commands });
   const counts = { added: 0, early: 0, late: 0, total: 0 };

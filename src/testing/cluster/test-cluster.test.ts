@@ -109,7 +109,7 @@ test('mistakes and waits in vain end with an error', async () => {
   await assert.rejects(cluster.leaderOf(), { code: 'WAIT_TIMEOUT' });
 });
 
-test('timers fire at their times while hours pass, and may set further timers', async () => {
+test('timers fire at their times while hours pass, and may set further timers (slow)', async () => {
   const chime = defineMachine({
     initial: () => ({ times: [] as number[] }),
     commands: {

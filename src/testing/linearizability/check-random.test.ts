@@ -116,7 +116,7 @@ function assertPrefix<State, Input, Output>(
 const value = fc.nat(2);
 const perhapsValue = fc.option(value, { nil: undefined });
 
-test('a register is judged as trying every order judges it, with hints and without', () => {
+test('a register is judged as trying every order judges it, with hints and without (slow)', () => {
   const what = fc.oneof(
     perhapsValue.map((found) => [{ type: 'read' }, { value: found }] as const),
     value.map((written) => [{ type: 'write', value: written }, {}] as const),
@@ -136,7 +136,7 @@ test('a register is judged as trying every order judges it, with hints and witho
   );
 });
 
-test('a list is judged as trying every order judges it, with hints and without', () => {
+test('a list is judged as trying every order judges it, with hints and without (slow)', () => {
   const what = fc.oneof(
     fc.array(value, { maxLength: 3 }).map((values) => [{ type: 'read' }, { values }] as const),
     value.map((appended) => [{ type: 'append', value: appended }, {}] as const),

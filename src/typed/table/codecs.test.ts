@@ -47,7 +47,7 @@ test('outcomes have their golden bytes', () => {
   }
 });
 
-test('a flat value has the same bytes by the short way', () => {
+test('a flat value has the same bytes by the short way (slow)', () => {
   const cell = fc.oneof(
     fc.anything({ withBigInt: true, maxDepth: 0 }),
     fc.string({ unit: 'binary' }),

@@ -90,7 +90,7 @@ for (const [name, golden, make] of shapes) {
   });
 }
 
-test('a piece may end at any byte', async () => {
+test('a piece may end at any byte (slow)', async () => {
   const kinds = { withBigInt: true, withMap: true, withSet: true, withUnicodeString: true };
   const values = fc.anything({ ...kinds, withSparseArray: true, maxDepth: 2 });
   await fc.assert(

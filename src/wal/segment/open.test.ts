@@ -45,7 +45,7 @@ test('copies replace the runs that they are copies of, or fill the gap if those 
   ]);
 });
 
-test('a segment full of copies joins a long log in one pass', () => {
+test('a segment full of copies joins a long log in one pass (slow)', () => {
   const copyCount = 10_000;
   const indexes = Array.from({ length: 1_000_000 }, (_, i) => i + 1);
   const summaries = [

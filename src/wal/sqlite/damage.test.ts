@@ -441,7 +441,7 @@ test('a database that is gone is not made anew over its journal', async () => {
   });
 });
 
-test('a journal that ends anywhere in its last batch loses that batch and nothing else', async () => {
+test('a journal that ends anywhere in its last batch loses that batch and nothing else (slow)', async () => {
   await inDirectory(async (path) => {
     for (const cutBytes of [1, 4_000, 9_000]) {
       const directory = join(path, `${cutBytes}`);

@@ -238,7 +238,7 @@ function traced(
   return { stdout, syncCounts: [...counts.values()].sort((a, b) => b - a) };
 }
 
-test('a synced batch is one sync of the disk, and any other is none', async (t) => {
+test('a synced batch is one sync of the disk, and any other is none (slow)', async (t) => {
   await inDirectory(async (path) => {
     const countOf = (name: string, body: string): number | undefined => {
       const result = traced(
@@ -259,7 +259,7 @@ test('a synced batch is one sync of the disk, and any other is none', async (t) 
   });
 });
 
-test('a sync that fails once is not believed when the next one succeeds', async (t) => {
+test('a sync that fails once is not believed when the next one succeeds (slow)', async (t) => {
   await inDirectory(async (path) => {
     const end = "process.kill(process.pid, 'SIGKILL');";
     const opening = traced(t, programOf(end), join(path, 'opening'));
@@ -273,7 +273,7 @@ test('a sync that fails once is not believed when the next one succeeds', async 
   });
 });
 
-test('when a sync behind an answer fails, the next batch is not acknowledged, and no sync is tried again', async (t) => {
+test('when a sync behind an answer fails, the next batch is not acknowledged, and no sync is tried again (slow)', async (t) => {
   await inDirectory(async (path) => {
     const end = "process.kill(process.pid, 'SIGKILL');";
     const opening = traced(t, programOf(end), join(path, 'opening'));

@@ -20,7 +20,7 @@ function put(url: string, key?: string, sequence?: string): Promise<Response> {
   return fetch(url, { method: 'PUT', headers, body: 'v' });
 }
 
-test('a write with an Idempotency-Key gets its first answer again, within the limits of the server', async (t) => {
+test('a write with an Idempotency-Key gets its first answer again, within the limits of the server (slow)', async (t) => {
   const url = `${await singleServer(t, { sessionMs: 100_000, sessionsMax: 2 })}/v1/kv/k`;
   for (const [status, bare, quoted] of [
     [200, 'one', '"one"'],

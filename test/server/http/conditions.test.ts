@@ -13,7 +13,7 @@ function ask(url: string, method: string, headers: Fields = {}, body = 'new'): P
   return fetch(url, { method, headers, body: method === 'PUT' ? body : null });
 }
 
-test('conditional requests', async (t) => {
+test('conditional requests (slow)', async (t) => {
   const server = await singleServer(t);
   const url = `${server}/v1/kv/k`;
 

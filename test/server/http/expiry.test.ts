@@ -67,7 +67,7 @@ test('a key expires at its time for reads, conditions, listings and watchers', a
   await client.put('timed/brief', 'y', { ifIndex: 0 });
 });
 
-test('every way to put takes a lifetime, and every way to get tells it', async () => {
+test('every way to put takes a lifetime, and every way to get tells it (slow)', async () => {
   const lease = await client.lease();
   const alone = createClient({ urls: [url], batch: false });
   const keys = Array.from({ length: 12 }, (_, at) => `ways/${at}`);

@@ -152,7 +152,7 @@ test('a route is closed to limited tokens unless this file says that it is open'
   }
 });
 
-test('every route with keys checks them before it writes', async () => {
+test('every route with keys checks them before it writes (slow)', async () => {
   // The logs also grow by the checkpoint that follows a switch of the version.
   const writeCount = () =>
     server.node.metrics().find(({ name }) => name === 'kommander.writes')?.points[0]?.value;

@@ -58,7 +58,7 @@ async function ask(url: string, credentials: Credentials): Promise<[number, stri
   return [reply.status, (await bytesOf(reply, 100_000)).toString()];
 }
 
-test('a client that knows the authority of a node asks it over TLS 1.3, and others are told to name it', async (t) => {
+test('a client that knows the authority of a node asks it over TLS 1.3, and others are told to name it (slow)', async (t) => {
   const directory = await certificates(t);
   const { url } = await openTls(t, { mode: 'tls', files: filesIn(directory) });
   const credentials = credentialsOf({ ca: path.join(directory, 'ca.pem') }, {});
@@ -149,7 +149,7 @@ test('a pinned client is known by its key, whoever signed it', async (t) => {
   assert.deepEqual([await statusOf(own), await statusOf(other)], [200, 401]);
 });
 
-test('new connections get the certificate that is in the files now', async (t) => {
+test('new connections get the certificate that is in the files now (slow)', async (t) => {
   const [directory, later] = [await certificates(t), await certificates(t)];
   const { url } = await openTls(t, { mode: 'tls', files: filesIn(directory) });
   const newAuthority = credentialsOf({ ca: path.join(later, 'ca.pem') }, {});
@@ -183,7 +183,7 @@ test('what is no TLS, or an older one, gets no answer, and a handshake that neve
   await silent.closed;
 });
 
-test('a node whose both doors ask for certificates is asked by commands that have one', async (t) => {
+test('a node whose both doors ask for certificates is asked by commands that have one (slow)', async (t) => {
   const directory = await certificates(t);
   const [port] = await freePorts(1);
   const { certificateFile, keyFile } = filesIn(directory);
@@ -213,7 +213,7 @@ test('a node whose both doors ask for certificates is asked by commands that hav
   });
 });
 
-test('a client that speaks TLS to a server that does not is told so', async (t) => {
+test('a client that speaks TLS to a server that does not is told so (slow)', async (t) => {
   const api = await openHttpApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   await assert.rejects(ask(`https://${api.endpoint}/healthz`, {}), {

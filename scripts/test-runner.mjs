@@ -1,0 +1,36 @@
+// How Node's test runner is started, for `npm test`, `npm run test:all` and `npm run soak`.
+
+import { availableParallelism } from 'node:os';
+import path from 'node:path';
+import process from 'node:process';
+import { root } from './bootstrap.mjs';
+
+/** One more than processors: many tests wait for real time-outs, disks and processes. */
+const processesAtOnce = availableParallelism() + 1;
+
+/** Ends test processes that hang. Node.js 22 lacks this option. */
+export const watchdogOption = '--test-global-setup=./scripts/test-watchdog.mjs';
+
+/**
+ * Sets the variables that the runner and its tests inherit.
+ *
+ * @param {number} timeoutMs for one test
+ * @returns {readonly string[]} the options of Node.js
+ */
+export function prepareRunner(timeoutMs = 120_000) {
+  // Every test file and every node of a test is a process that loads the same sources: compiled
+  // once, each starts in half the time.
+  process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');
+  // Room for a test that times out, and for its clean-up. No prefix: servers refuse unknown
+  // KOMMANDER_ variables.
+  process.env.TEST_HANG_MS ??= String(timeoutMs + 180_000);
+  return [
+    '--test',
+    '--import=./test/support/plain-imports.ts',
+    '--import=./test/support/property-seed.ts',
+    '--import=./test/support/untracked-promises.ts',
+    '--test-reporter=spec',
+    `--test-timeout=${timeoutMs}`,
+    `--test-concurrency=${processesAtOnce}`,
+  ];
+}

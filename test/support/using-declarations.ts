@@ -1,0 +1,16 @@
+// Node.js 22 cannot parse `using`, with which the tests close what they open. There
+// `scripts/test-all.ts` loads this file with --import, which rewrites the files that have one. The
+// package needs nothing like it: the compiler has rewritten those of its own.
+
+import { readFileSync } from 'node:fs';
+import { registerHooks } from 'node:module';
+import { transformSync } from 'esbuild';
+
+registerHooks({
+  load(url, context, nextLoad) {
+    const source = /^file:.*\.ts$/.test(url) ? readFileSync(new URL(url), 'utf8') : '';
+    if (!/\busing \w+ =/.test(source)) return nextLoad(url, context);
+    const { code } = transformSync(source, { loader: 'ts', target: 'node22', sourcefile: url });
+    return { format: 'module', source: code, shortCircuit: true };
+  },
+});
