@@ -4,13 +4,15 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, globSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { folder } from './support/backups.ts';
-import { onlyInSoak } from './support/test-size.ts';
+import { slow } from './support/test-size.ts';
 import { releases } from './upgrades/releases.ts';
+import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
+import { assertServicesWhole } from './upgrades/stored-services.ts';
 
 const fixtures = join(import.meta.dirname, 'fixtures/releases');
 
@@ -22,11 +24,17 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   'e37f017/library-segment': assertLibraryWhole,
   'e37f017/library-sqlite': assertLibraryWhole,
   'e37f017/server-segment': assertServersWhole,
+  'e6bd94c/library-segment': assertServicesWhole,
+  'e6bd94c/library-sqlite': assertServicesWhole,
+  'e6bd94c/server-segment': assertLeasesWhole,
 };
 
-test('every release has an archive, and every archive has a check', () => {
-  for (const commit of releases.keys())
-    assert.ok(globSync(`${commit}/*`, { cwd: fixtures }).length > 0, `${commit} has no archive`);
+/** The one archive of each release that every run of the tests opens. */
+const quickNames = ['98b10a7/segment', 'e37f017/library-segment', 'e6bd94c/library-segment'];
+
+test('every release has one archive in the quick tests, and every archive has a check', () => {
+  const quick = Object.keys(checks).filter((name) => quickNames.includes(name));
+  assert.deepEqual(quick.map(dirname), [...releases.keys()]);
   assert.deepEqual(
     globSync('*/*', { cwd: fixtures }).sort(),
     Object.keys(checks)
@@ -36,7 +44,7 @@ test('every release has an archive, and every archive has a check', () => {
 });
 
 for (const [name, check] of Object.entries(checks)) {
-  const options = name === 'e37f017/library-sqlite' ? onlyInSoak : {};
+  const options = quickNames.includes(name) ? {} : slow;
   test(`what a release stored in ${name} opens whole, and takes new writes`, options, async (t) => {
     const directory = await folder(t);
     execFileSync('tar', ['xJf', join(fixtures, `${name}.tar.xz`), '-C', directory]);

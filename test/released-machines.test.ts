@@ -1,4 +1,4 @@
-// A machine with `apply` that nodes of the last release run becomes version 1 of a service. The
+// A machine with `apply` that nodes of release 0.2.0 run becomes version 1 of a service. The
 // upgraded nodes have a thread of their own, so this is also the switch with the option `worker`.
 
 import assert from 'node:assert/strict';
@@ -16,9 +16,11 @@ import { root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { unpackCommit } from './support/release-files.ts';
 import { sized } from './support/test-size.ts';
-import { releases } from './upgrades/releases.ts';
 
 type Exports = typeof library & typeof stores & typeof transports & typeof discoveries;
+
+/** The commit of release 0.2.0. */
+const lastWithoutVersions = 'e37f017';
 
 const plain = {
   initial: () => ({ total: 0 }),
@@ -35,7 +37,7 @@ const next = defineMachine({
 });
 
 test(
-  'a machine of the last release runs beside its second version, which it blocks until it is upgraded',
+  'a machine of release 0.2.0 runs beside its second version, which it blocks until it is upgraded',
   sized({ skip: 'it loads a second release: npm run soak' }, {}),
   async (t) => {
     const nodes = new Map<string, KommanderNode>();
@@ -43,7 +45,7 @@ test(
     const directory = await folder(t);
     const released = join(directory, 'released');
     mkdirSync(released);
-    unpackCommit([...releases.keys()].at(-1) ?? '', released);
+    unpackCommit(lastWithoutVersions, released);
     symlinkSync(join(root, 'node_modules'), join(released, 'node_modules'));
     const [portA, portB] = await freePorts(2);
     const members: Record<string, string> = { a: `127.0.0.1:${portA}`, b: `127.0.0.1:${portB}` };

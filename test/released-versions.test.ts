@@ -30,10 +30,15 @@ const partitions = 4;
 
 /** Minutes on a busy machine: clusters of processes start, and npm installs each release. */
 const limits = { ...withReleases, timeout: 600_000 };
+/** The program runs the checks of all releases. */
+const checkLimits = { ...limits, timeout: 1_800_000 };
+
+/** The checks of a release. The first has none of embedded nodes' data and upgrade, or of names. */
+const lineCountOf = (generation: number): number => (generation === 1 ? 5 : 8);
 
 test(
   'a released version is replaced node by node without a loss, and programs written against it run and compile',
-  sized({ ...limits, skip: 'it takes a minute: npm run soak' }, limits),
+  sized({ ...checkLimits, skip: 'it takes minutes: npm run soak' }, checkLimits),
   async () => {
     const child = spawn(process.execPath, [program], {
       cwd: root,
@@ -43,7 +48,12 @@ test(
     });
     const [said, code] = await Promise.all([text(child.stdout), endOf(child)]);
     assert.equal(code, 0, said);
-    for (const commit of releases.keys()) assert.match(said, new RegExp(`^ok .*${commit}`, 'm'));
+    const checked = said.trimEnd().split('\n');
+    assert.deepEqual(
+      checked.map((line) => /^ok +(\w+) /.exec(line)?.[1]),
+      [...releases].flatMap(([commit, generation]) => Array(lineCountOf(generation)).fill(commit)),
+      said,
+    );
   },
 );
 

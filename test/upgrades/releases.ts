@@ -4,17 +4,21 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { must } from '../../src/base/assert.ts';
 import { dependenciesIn, releaseParts, unpackCommit } from '../support/release-files.ts';
 
 /** The generation of each release, by its commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
   ['98b10a7', 1],
   ['e37f017', 5],
+  ['e6bd94c', 6],
 ]);
 
 const root = join(import.meta.dirname, '../..');
+/** The module that loads most of a server: since release 0.3.0, and before it. */
+const servePaths = ['src/server/serve/serve.ts', 'src/server/serve.ts'];
 
 /**
  * Copies a release, or without `commit` the present files, into `parent`.
@@ -34,7 +38,7 @@ export function checkOut(parent: string, commit?: string): string {
     assert.equal(installed[name], version, `${commit} needs ${name} ${version}`);
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   // Fills the cache of compiled modules once, for all nodes.
-  const serve = commit === undefined ? 'src/server/serve/serve.ts' : 'src/server/serve.ts';
-  execFileSync(process.execPath, [join(directory, serve)]);
+  const serve = servePaths.map((path) => join(directory, path)).find(existsSync);
+  execFileSync(process.execPath, [must(serve, 'every release has a server')]);
   return join(directory, 'src/server/main.ts');
 }

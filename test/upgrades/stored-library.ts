@@ -3,7 +3,6 @@
 // only in the logs. `expected.json` says what they hold.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
@@ -21,6 +20,7 @@ import {
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { durableWal } from '../../src/wal/durable.ts';
+import { expectedIn, patient, wallFrom } from './openings.ts';
 
 interface Change {
   item: string;
@@ -97,7 +97,6 @@ interface Expected {
 }
 
 const recipesId = 3;
-const patient = { timeoutMs: 60_000 };
 const listed = (): Partial<NodeOptions> => ({
   discovery: staticDiscovery({ a: 'a:1', b: 'b:1', c: 'c:1' }),
   partitions: 2,
@@ -105,12 +104,9 @@ const listed = (): Partial<NodeOptions> => ({
 
 /** Opens the nodes twice, and then a cluster that is restored from the backup. */
 export async function assertLibraryWhole(t: TestContext, directory: string): Promise<void> {
-  const readExpected = (): Expected =>
-    JSON.parse(readFileSync(join(directory, 'expected.json'), 'utf8')) as Expected;
-  const expected = readExpected();
+  const expected = expectedIn(directory) as Expected;
   // Tickets end by the wall clock, so the nodes live an hour after the data was written.
-  const offsetMs = expected.wallMs + 3_600_000 - Date.now();
-  const clock = { ...systemClock, wallMs: () => Date.now() + offsetMs };
+  const clock = { ...systemClock, wallMs: wallFrom(expected.wallMs + 3_600_000) };
   const network = memoryNetwork();
   const walOf = (nodeId: string) => durableWal({ path: join(directory, nodeId) });
   async function open(nodeId: string, how: Partial<NodeOptions>): Promise<KommanderNode> {
@@ -155,7 +151,7 @@ export async function assertLibraryWhole(t: TestContext, directory: string): Pro
     members,
   });
   await using restored = await open('x', { discovery: staticDiscovery(members) });
-  await assertWhole([restored], readExpected(), clock);
+  await assertWhole([restored], expectedIn(directory) as Expected, clock);
 }
 
 /** Also uses what it finds, and brings `expected` up to date. */

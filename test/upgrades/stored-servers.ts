@@ -2,19 +2,11 @@
 // hold. The servers come back at new addresses.
 
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { Socket, type TcpNetConnectOpts } from 'node:net';
-import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { createClient } from '../../src/client/with-recipes.ts';
-import { restoreBackup } from '../../src/index.ts';
-import type { ServeOptions } from '../../src/server/options/serve.ts';
-import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { durableWal } from '../../src/wal/durable.ts';
-import { eventually, isReady, serveOptions } from '../server/support.ts';
-import { freePorts } from '../support/ports.ts';
+import type { Server } from '../../src/server/serve/serve.ts';
+import { expectedIn } from './openings.ts';
+import { answerOf, clientOf, digestOf, stage } from './staging.ts';
 
 interface Request {
   readonly method: 'PUT' | 'DELETE';
@@ -61,7 +53,7 @@ export async function assertFixedServersWhole(t: TestContext, directory: string)
  */
 export async function assertServersWhole(t: TestContext, directory: string): Promise<void> {
   const expected = expectedIn(directory) as Expected;
-  const { members, open } = await stage(t, directory, ['a', 'c', 'd', 'b', 'x']);
+  const { members, open, restore } = await stage(t, directory, ['a', 'c', 'd', 'b', 'x']);
   const joining = {
     members: undefined,
     partitions: undefined,
@@ -82,10 +74,7 @@ export async function assertServersWhole(t: TestContext, directory: string): Pro
   await Promise.all(servers.map((server) => server.close()));
   await assert.rejects(open('b', joining), { code: 'NODE_REMOVED' });
 
-  const alone = { x: must(members.x, 'it has an address') };
-  const wal = durableWal({ path: join(directory, 'x') });
-  await restoreBackup({ directory: join(directory, 'backup'), wal, nodeId: 'x', members: alone });
-  const restored = await open('x', { members: alone });
+  const restored = await restore('x');
   await assertWhole([restored], expected);
   await restored.close();
 }
@@ -117,56 +106,9 @@ async function assertWhole(servers: readonly Server[], expected: Expected): Prom
   }
 }
 
-/**
- * Gives the nodes addresses. The directories remember others, at which anything may listen on this
- * machine, so connections between nodes fail unless they go to one of the new addresses.
- */
-async function stage(t: TestContext, directory: string, nodeIds: readonly string[]) {
-  const ports = await freePorts(nodeIds.length);
-  const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
-  const own = new Set(Object.values(members));
-  const connect: (...given: never[]) => Socket = Reflect.get(Socket.prototype, 'connect');
-  t.mock.method(Socket.prototype, 'connect', function (this: Socket, ...given: unknown[]) {
-    const { host, port } = given.flat()[0] as Partial<TcpNetConnectOpts>;
-    // Without a port, it is the socket that locks a directory.
-    if (port === undefined || own.has(`${host}:${port}`))
-      return Reflect.apply(connect, this, given) as Socket;
-    setImmediate(() => this.destroy(new Error('nobody listens at the old address')));
-    return Object.assign(this, { connecting: true });
-  });
-  async function open(nodeId: string, how: Partial<ServeOptions>): Promise<Server> {
-    const store = { wal: undefined, data: join(directory, nodeId) };
-    const server = await openServer(serveOptions(nodeId, members, { ...store, ...how }), () => {});
-    t.after(() => server.close());
-    own.add(server.http);
-    await eventually(`${nodeId} is ready`, () => isReady(`http://${server.http}`));
-    return server;
-  }
-  return { members, open };
-}
-
-/** Repeats the request while leaders change. */
-async function send({ http }: Server, { key, query = '', ...init }: Request) {
-  for (let attempt = 1; ; attempt++) {
-    const answer = await fetch(
-      `http://${http}/v1/kv/?key=${encodeURIComponent(key)}${query}`,
-      init,
-    );
-    const { index } = (await answer.json()) as { readonly index?: number };
-    const { status, headers } = answer;
-    if (status < 503 || attempt === 10)
-      return { status, index, isReplayed: headers.get('idempotent-replayed') === 'true' };
-  }
-}
-
-function clientOf({ http }: Server): ReturnType<typeof createClient> {
-  return createClient({ urls: [`http://${http}`], timeoutMs: 60_000 });
-}
-
-function expectedIn(directory: string): unknown {
-  return JSON.parse(readFileSync(join(directory, 'expected.json'), 'utf8'));
-}
-
-function digestOf(value: string | Uint8Array): string {
-  return createHash('sha256').update(value).digest('hex');
+async function send(server: Server, { key, query = '', ...init }: Request) {
+  const answer = await answerOf(server, `kv/?key=${encodeURIComponent(key)}${query}`, init);
+  const { index } = (await answer.json()) as { readonly index?: number };
+  const { status, headers } = answer;
+  return { status, index, isReplayed: headers.get('idempotent-replayed') === 'true' };
 }
