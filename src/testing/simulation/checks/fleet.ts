@@ -15,7 +15,7 @@ import { storedCommitIndex } from '../records/durable-view.ts';
 import { type Fleet, setWish } from '../records/fleet.ts';
 import { ViolationError } from '../records/violation.ts';
 import { fleetOf, type Seat, type World } from '../world.ts';
-import { checkVoterCount, noteWishes } from './voter-count.ts';
+import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
 export function checkFleetNode(world: World, seat: Seat, host: Host): void {
@@ -34,6 +34,7 @@ export function checkFleetNode(world: World, seat: Seat, host: Host): void {
   for (const roster of [host.control.system.state, host.cluster.roster]) {
     if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
   }
+  noteSilence(world, host);
   for (const partition of host.replicas.partitions.values()) checkConfiguration(world, partition);
 }
 

@@ -3,21 +3,23 @@
 // good.
 
 import { isFormerOf, isJoining } from '../../../cluster/roster.ts';
+import type { Host } from '../../../node/host.ts';
+import { takesCalls } from '../../../node/peers/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { ConfState } from '../../../raft/types.ts';
+import { votersOf } from '../../../raft/membership.ts';
+import { type ConfState, Role } from '../../../raft/types.ts';
 import { ViolationError } from '../records/violation.ts';
-import { fleetOf, type World } from '../world.ts';
+import { fleetOf, openLives, type World } from '../world.ts';
 
 /** Election timeouts for which a call that has ended may still have an effect. */
 const aftermathElections = 20;
 
 /** Notes what may justify the loss of a vote. Called regularly and before changes of members. */
 export function noteWishes(world: World): void {
-  const { wishes, unwantedAtMs, targetCounts, configurations, roster } = fleetOf(world);
-  // The balancer takes back the votes of a node that falls silent before its join is complete.
-  for (const { nodeId } of roster?.members.filter(isJoining) ?? [])
-    unwantedAtMs.set(nodeId, world.time.monotonicMs());
+  const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
+  // A paused process makes no steps, while its calls run out of time.
+  for (const { host } of openLives(world)) if (host !== undefined) noteSilence(world, host);
   for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
     if (role !== 'voter' || order !== undefined || isContested || mayBeRemoved)
       unwantedAtMs.set(nodeId, world.time.monotonicMs());
@@ -27,6 +29,29 @@ export function noteWishes(world: World): void {
     if (kind !== 'merge' || target === undefined) continue;
     const count = votingNodes(world, target).size;
     targetCounts.set(version, Math.min(count, targetCounts.get(version) ?? count));
+  }
+}
+
+/**
+ * The balancer takes back the votes of a node that falls silent before its join is complete. Notes
+ * such a node: the leader of partition 0 has no connection to it, or a call to it is about to run
+ * out of time. Called after every step of `host`.
+ */
+export function noteSilence(world: World, { peers, replicas, settings }: Host): void {
+  const { roster, configurations, unwantedAtMs } = fleetOf(world);
+  if (replicas.partitions.get(0)?.raft.role !== Role.leader) return;
+  for (const { nodeId, replicaId } of roster?.members.filter(isJoining) ?? []) {
+    // Every join begins without a connection, which must not excuse what happens later.
+    const hasVote = [...configurations.values()].some(({ confState }) =>
+      votersOf(confState).includes(replicaId),
+    );
+    if (!hasVote || nodeId === settings.nodeId) continue;
+    // The balancer waits one election timeout for a report.
+    const soonMs = settings.clock.monotonicMs() + settings.electionMs / 2;
+    const isOverdue = [...peers.calls.values()].some(
+      ({ peer, wait }) => peer === nodeId && wait.deadlineMs <= soonMs,
+    );
+    if (isOverdue || !takesCalls(peers, nodeId)) unwantedAtMs.set(nodeId, world.time.monotonicMs());
   }
 }
 

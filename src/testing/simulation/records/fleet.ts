@@ -75,7 +75,10 @@ export interface Fleet {
   /** The disk that each replica took part with, also if it was emptied since. */
   readonly disks: Map<ReplicaId, DurableView>;
   readonly configurations: Map<PartitionId, Configuration>;
-  /** For each node, the last time at which a call may have asked to take its vote away. */
+  /**
+   * For each node, the last time at which a call may have asked to take its vote away, or at which
+   * it was silent during its join.
+   */
   readonly unwantedAtMs: Map<NodeId, number>;
   /** By the version of each merge: the fewest voters that its target has had since it began. */
   readonly targetCounts: Map<number, number>;
