@@ -135,6 +135,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       isDeletable ? alone : (builds.findLast(({ from }) => from <= share()) as Build);
     const running = new Map<string, Build>();
     const buildOf = (nodeId: string): Build => running.get(nodeId) ?? wanted();
+    /** The newest open process of each node, and its build. */
+    const opened = new Map<string, { readonly process: ModelProcess; readonly build: Build }>();
     const calls = Array.from({ length: keyCount }, () => ({ begun: 0, done: 0 }));
     return {
       ...serviceParts((nodeId) => buildOf(nodeId).service),
@@ -145,6 +147,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       },
       async actor(process) {
         const { node, random } = process;
+        opened.set(node.nodeId, { process, build: buildOf(node.nodeId) });
         const sleep = (ms: number): Promise<void> => process.sleep(ms);
         // A deployment that has begun is finished, because old code gets no new replicas.
         for (await sleep(random.below(500)); ; await sleep(200 + random.below(800))) {
@@ -155,7 +158,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           if (run.isOver) return;
           if (isDeletable || wanted().version < 3) continue;
           const status = await node.upgradeStatus().catch(() => undefined);
-          isDeletable ||= status?.machines?.[0]?.neededVersion === 3;
+          // The actors of other nodes may have returned, and would not deploy another build.
+          isDeletable ||= !run.isOver && status?.machines?.[0]?.neededVersion === 3;
         }
       },
       async client(client) {
@@ -179,11 +183,14 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         run.check(answer.value === 1 || share() >= 0.3, 'A hold keeps the version', what);
       },
       async finish(processes) {
-        const deployed = processes.map(({ node }) => buildOf(node.nodeId));
-        const latest = Math.min(...deployed.map((each) => each.heldVersion ?? each.version));
-        const process = oneOf(run.random, processes);
-        const { counts } = process.node.service(buildOf(process.node.nodeId).service);
         const endMs = run.nowMs() + patienceMs;
+        const newest = () => processes.flatMap(({ node }) => opened.get(node.nodeId) ?? []);
+        const isDeployed = (): boolean => newest().every(({ build }) => build === wanted());
+        while (!isDeployed() && run.nowMs() < endMs) await run.sleep(100);
+        run.check(isDeployed(), 'A deployment is finished', () => 'a node keeps an earlier build');
+        const { service, version: latest } = wanted();
+        const { process } = oneOf(run.random, newest());
+        const { counts } = process.node.service(service);
         for (const [number, { begun, done }] of calls.entries()) {
           const key = run.key(number);
           const found = await settled(run, { process, endMs, latest }, () => counts(key));
