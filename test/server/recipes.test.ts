@@ -1,9 +1,9 @@
 // Locks, elections, sequences and queues of one real server: by plain HTTP, and from the client.
+// What depends on time is in `http/recipe-waits.test.ts`.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { after, afterEach, before, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/with-recipes.ts';
 import { servedOperations } from '../../src/recipes/node/machine.ts';
 import { waitingRequestsMax } from '../../src/server/http/limits.ts';
@@ -33,11 +33,9 @@ before(async () => {
   server = await open();
   url = `http://${server.http}`;
 });
-after(async () => {
-  // A client that a failed test has left waiting would keep the process alive.
-  await Promise.allSettled(clients.map((client) => client.close()));
-  await server.close();
-});
+// A client outlasts its server, so one that a failed test has left waiting would wait for ever.
+afterEach(() => Promise.allSettled(clients.splice(0).map((client) => client.close())));
+after(() => server.close());
 
 function newClient(options = {}): Client {
   const client = createClient({ urls: [url], ...options });
@@ -45,27 +43,21 @@ function newClient(options = {}): Client {
   return client;
 }
 
-/** The JSON of the answer, with its status unless that is 200. */
+/**
+ * The JSON of the answer, with its status unless that is 200. A failure of the server is thrown,
+ * because the test might go on to wait for the effect of the request.
+ */
 async function call(line: string, init: RequestInit = {}): Promise<Json> {
   const [method = '', path] = line.split(' ');
   const response = await fetch(`${url}/v1/${path}`, { method, ...init });
   const json = (await response.json()) as Json;
+  assert.ok(response.status < 500, `${line}: ${JSON.stringify(json)}`);
   return response.ok ? json : ({ status: response.status, code: json.code } as object as Json);
 }
 
 const keyed = (key: string): RequestInit => ({ headers: { 'idempotency-key': key } });
 const busy = { status: 423, code: 'WAIT_TIMEOUT' };
 const lost = { status: 409, code: 'LEASE_LOST' };
-
-/** A client that notes the bodies of its requests. */
-function countingClient(): { readonly client: Client; readonly bodies: string[] } {
-  const bodies: string[] = [];
-  const counting = (target: string, init: RequestInit): Promise<Response> => {
-    bodies.push(Buffer.from((init.body ?? '') as Uint8Array).toString());
-    return fetch(target, init);
-  };
-  return { client: newClient({ fetch: counting, batch: true }), bodies };
-}
 
 test('queries and waits leave the map as it is, and the first write makes the partition', async () => {
   const client = newClient();
@@ -74,7 +66,8 @@ test('queries and waits leave the map as it is, and the first write makes the pa
   assert.deepEqual(await call('GET sequences/s/last'), { number: 0 });
   assert.equal(server.node.partitionMap().version, 0);
   assert.ok(Number((await server.node.upgradeStatus()).wayBack.generation) < 6);
-  assert.equal((await call('POST queues/first/push', { body: '"job"' })).code, undefined);
+  // A plain request would give up if the new partition had no leader within its few seconds.
+  await client.queue('first').push('job');
   const job = await taking;
   await job.done();
   assert.equal(job.value, 'job');
@@ -103,7 +96,7 @@ test('keys, watches and the commands of operators take no notice of the partitio
 test('a cluster that keeps its way back refuses the first use, also to a caller that waits', async (t) => {
   const held = await open({ holdGeneration: 5 });
   t.after(() => held.close());
-  const acquiring = createClient({ urls: [`http://${held.http}`] })
+  const acquiring = newClient({ urls: [`http://${held.http}`] })
     .lock('l')
     .acquire();
   await assert.rejects(acquiring, { code: 'UPGRADE_NEEDED', message: /--hold-generation/ });
@@ -130,7 +123,7 @@ test('a server that closes ends its waits, and a recovery keeps the recipes with
   const changes = { data: join(root, 'new/x'), wal: undefined, partitions: 1 };
   const recovered = await openServer(serveOptions('x', members, changes), () => {});
   t.after(() => recovered.close());
-  const client = createClient({ urls: [`http://${recovered.http}`] });
+  const client = newClient({ urls: [`http://${recovered.http}`] });
   assert.equal(await client.sequence('s').next(), 2);
   assert.ok(await client.lock('l').run(({ token }) => token > 2 ** 32));
   await recovered.close();
@@ -153,22 +146,18 @@ test('by HTTP a lock is acquired, awaited, renewed and released', async () => {
   assert.deepEqual(await call('GET locks/a/b/holder'), { token: 0, owner: null });
 });
 
-test('a caller that hangs up leaves the line, and one that waits keeps its place past its lease', async () => {
-  const first = await call('POST locks/line/acquire?lease-ms=1000');
-  const signal = AbortSignal.timeout(50);
-  await assert.rejects(call('POST locks/line/acquire?wait-ms=60000&lease-ms=600000', { signal }));
-  const next = await call('POST locks/line/acquire?wait-ms=60000&lease-ms=1000', keyed('stays'));
-  assert.ok(next.token > first.token);
-});
-
-test('a request whose place in the line has ended is not told that it holds the lock', async () => {
-  const { token } = await call('POST locks/ended/acquire');
-  // The place has to end during the wait, and no renewal may be due, which would take a new one.
-  const waiting = call('POST locks/ended/acquire?wait-ms=3000&lease-ms=600000');
-  const place = `token=${token + 1}`;
-  await eventually('it waits', async () => !(await call(`POST locks/ended/renew?${place}`)).status);
-  await call(`POST locks/ended/release?${place}`);
-  assert.deepEqual(await waiting, lost);
+test('a caller that hangs up leaves the line', async () => {
+  const { token } = await call('POST locks/line/acquire?lease-ms=600000');
+  const caller = new AbortController();
+  const { signal } = caller;
+  const waiting = call('POST locks/line/acquire?wait-ms=300000&lease-ms=600000', { signal });
+  const hasPlace = async () => !(await call(`POST locks/line/renew?token=${token + 1}`)).status;
+  await eventually('it waits', hasPlace);
+  caller.abort();
+  await assert.rejects(waiting, { name: 'AbortError' });
+  await eventually('it has left', async () => !(await hasPlace()));
+  await call(`POST locks/line/release?token=${token}`);
+  assert.ok((await call('POST locks/line/acquire')).token > token);
 });
 
 test('a repetition that no longer waits does not take its place in the line for the lock', async () => {
@@ -271,16 +260,15 @@ test('observers by HTTP and in the client see each leader of an election', async
   assert.deepEqual((await seen.next()).value, { token, value: 'other' });
 });
 
-test('a client that waits sends nothing until something changes, and its waits share requests', async () => {
-  const { client, bodies } = countingClient();
+test('many waits and writes of one client each get their own answer', async () => {
+  const client = newClient();
   const names = Array.from({ length: 50 }, (_, at) => `idle ${at}`);
   const jobs = names.map((name) => client.queue(name).take());
-  await eventually('all wait', () => bodies.join().split('"waitMs"').length > 50);
-  await sleep(300);
-  // Without sharing, there would be at least 50.
-  assert.ok(bodies.length <= 20, `${bodies.length} requests`);
   await Promise.all(names.map((name) => client.queue(name).push(name)));
-  for (const job of await Promise.all(jobs)) await job.done();
+  for (const [at, job] of (await Promise.all(jobs)).entries()) {
+    assert.equal(job.value, names[at]);
+    await job.done();
+  }
   const numbers = await Promise.all(names.map(() => client.sequence('ids').next()));
   assert.equal(new Set(numbers).size, 50);
 });
@@ -380,9 +368,7 @@ test('a batch with many large results is encoded line by line', async (t) => {
 test('a token function that throws costs a client its lease, and not its process', async () => {
   let isBroken = false;
   const token = (): string => (isBroken ? assert.fail('the vault is down') : 'unused');
-  const lease = await createClient({ urls: [url], token })
-    .lock('vault', { leaseMs: 600 })
-    .acquire();
+  const lease = await newClient({ token }).lock('vault', { leaseMs: 600 }).acquire();
   isBroken = true;
   await eventually('the lease is lost', () => lease.signal.aborted);
 });
