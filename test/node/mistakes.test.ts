@@ -58,18 +58,18 @@ test('a bug with ever new messages does not flood the log', async () => {
   assert.equal(cluster.logged('apply-bug').length, bugLogLimits.messagesMax);
 });
 
-test('a misspelt option of a write is refused with the real name, and nothing is written', async () => {
+test('a misspelt option that decides the effect of a write is refused with the real name', async () => {
   await using cluster = await opened();
   const misspelt = {
     idempotency_key: 'idempotencyKey',
     idempotencykey: 'idempotencyKey',
     idempotenceKey: 'idempotencyKey',
-    timeout: 'timeoutMs',
     autocommit: 'autoCommit',
-    Retry: 'retry',
+    sequense: 'sequence',
   };
   for (const [given, meant] of Object.entries(misspelt)) {
-    const { code, message } = await cluster.driveFailure(cluster.pay(5, { [given]: 1 }));
+    const options = { [given]: false, ...(meant === 'sequence' && { idempotencyKey: 'k' }) };
+    const { code, message } = await cluster.driveFailure(cluster.pay(5, options));
     assert.deepEqual(
       [code, message],
       [
@@ -78,9 +78,21 @@ test('a misspelt option of a write is refused with the real name, and nothing is
       ],
     );
   }
-  const deciding = cluster.node('a').commit('a ticket', { timeout: 5 } as never);
-  assert.match((await cluster.driveFailure(deciding)).message, /Did you mean timeoutMs/);
   assert.equal(await cluster.paid(), 0);
+});
+
+test("a caller's own properties do not stop a write by resembling an option", async () => {
+  await using cluster = await opened();
+  const names = ['timeout', 'ticket', 'fingerprint', 'fees', 'Retry', 'autocommit', 'sequences'];
+  for (const name of names) await cluster.drive(cluster.pay(1, { [name]: 1 }));
+  assert.equal(await cluster.paid(), names.length);
+  assert.deepEqual(
+    cluster.logged('option-unknown').map(({ fields }) => fields.option),
+    names,
+  );
+  await cluster.driveFailure(cluster.pay(1, { autocommit: false }));
+  const deciding = cluster.node('a').commit('a ticket', { idempotency_key: 'k' } as never);
+  assert.doesNotMatch((await cluster.driveFailure(deciding)).message, /Did you mean/);
 });
 
 test('other unknown options are written, with one warning each', async () => {
@@ -92,7 +104,6 @@ test('other unknown options are written, with one warning each', async () => {
     cluster.logged('option-unknown').map(({ fields }) => fields),
     [{ option: 'traceId' }, { option: 'timeout' }],
   );
-  await cluster.driveFailure(cluster.pay(1, { timeout: 5 }));
   for (let count = 0; count < 100; count++)
     await cluster.drive(cluster.pay(1, { [`own${count}`]: 1 }));
   assert.equal(cluster.logged('option-unknown').length, warnedNamesMax);
@@ -103,12 +114,13 @@ test('a checkpoint warns of unknown options, and a write still refuses the missp
   const options = { timeout: 5, timeoutMs: 50_000, idempotencyKey: 'k' };
   for (let count = 0; count < 2; count++)
     await cluster.drive(cluster.node('a').checkpoint(1, options));
-  await cluster.drive(cluster.node('a').checkpoint(1, { timeout: 5 } as never));
+  const misspelt = { idempotency_key: 'k' };
+  await cluster.drive(cluster.node('a').checkpoint(1, misspelt as never));
   assert.deepEqual(
     cluster.logged('option-unknown').map(({ fields }) => fields),
-    [{ option: 'timeout' }, { option: 'idempotencyKey' }],
+    [{ option: 'timeout' }, { option: 'idempotencyKey' }, { option: 'idempotency_key' }],
   );
-  const { code } = await cluster.driveFailure(cluster.pay(1, { timeout: 5 }));
+  const { code } = await cluster.driveFailure(cluster.pay(1, misspelt));
   assert.equal(code, 'INVALID_ARGUMENT');
 });
 

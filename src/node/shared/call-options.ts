@@ -45,7 +45,11 @@ export function limitsIn(
 
 /** The default time for all attempts of a request that may be repeated. */
 export function retryingMs({ settings }: Shared): number {
-  return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
+  return retryingMsOf(settings.proposalTimeoutMs);
+}
+
+export function retryingMsOf(proposalTimeoutMs: number): number {
+  return Math.min(6 * proposalTimeoutMs, 2_147_483_647);
 }
 
 /** @throws NODE_CLOSED, or why the node has failed */

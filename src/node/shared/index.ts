@@ -103,6 +103,7 @@ export {
   noOptions,
   restMs,
   retryingMs,
+  retryingMsOf,
 } from './call-options.ts';
 export type { Observed } from './context.ts';
 export { type Cluster, isHostStopped, nowMs, retryAtMs, type Shared } from './context.ts';

@@ -1,7 +1,7 @@
-// Options of a write or read that the node does not know. A misspelt option of a write is refused,
-// because a repeated payment without its idempotency key would count twice. Any other name gives
-// one warning, because programs for earlier releases may pass it, and the defaults of a read are
-// safe.
+// Options of a write or read that the node does not know. Each gives one warning, because programs
+// pass objects of their own, such as the context of a request. A misspelling is refused only if the
+// write would have another effect without the option: a repeated payment without its idempotency
+// key would count twice.
 
 import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
@@ -20,6 +20,7 @@ const writeOptions: Readonly<Record<keyof HandleOptions, true>> = {
   retry: true,
   idempotencyKey: true,
   _fingerprint: true,
+  _ageMs: true,
   ifRangeVersion: true,
   sequence: true,
   autoCommit: true,
@@ -32,9 +33,20 @@ const readOptions: Readonly<Record<keyof ReadOptions | keyof QueryOptions, true>
   maxStalenessMs: true,
   replica: true,
 };
-const namesOf: Readonly<Record<'write' | 'read', ReadonlySet<string>>> = {
-  write: new Set(Object.keys(writeOptions)),
+const writeNames: ReadonlySet<string> = new Set(Object.keys(writeOptions));
+const namesOf: Readonly<Record<'write' | 'decision' | 'read', ReadonlySet<string>>> = {
+  write: writeNames,
+  decision: writeNames,
   read: new Set(Object.keys(readOptions)),
+};
+
+/** Whether a write with these options needs the option that was given with this value. */
+const isNeeded: Readonly<Record<string, (options: HandleOptions, value: unknown) => boolean>> = {
+  idempotencyKey: () => true,
+  // The write would be taken for a repetition of the one before.
+  sequence: ({ idempotencyKey }) => idempotencyKey !== undefined,
+  // The write would take effect without a commit.
+  autoCommit: (_, value) => value === false,
 };
 
 /** How many names a node warns of. Further names are ignored silently. */
@@ -56,11 +68,13 @@ export function checkOptionNames(
   for (const name in options) {
     if (knownNames.has(name)) continue;
     const key = `${name} of a ${kind}`;
+    const value: unknown = Reflect.get(options, name);
     // An option without a value asks for nothing, so nothing is lost.
-    if (warnings.warnedOptions.has(key) || Reflect.get(options, name) === undefined) continue;
-    const meant = kind === 'write' ? misspeltName(name, [...knownNames]) : undefined;
+    if (warnings.warnedOptions.has(key) || value === undefined) continue;
+    const meant = kind === 'write' ? misspeltName(name, Object.keys(isNeeded)) : undefined;
     // If the real option is given too, the similar name is the caller's own property.
-    if (meant !== undefined && Reflect.get(options, meant) === undefined)
+    const isMissing = meant !== undefined && Reflect.get(options, meant) === undefined;
+    if (isMissing && isNeeded[meant]?.(options, value))
       throw invalidArgument(
         name,
         `a write has no option ${name}; nothing was written. Did you mean ${meant}?`,

@@ -9,6 +9,7 @@ const defaultTicketMs = 60_000;
 const retried: Once = {
   idempotencyKey: undefined,
   fingerprint: undefined,
+  ageMs: 0,
   ifRangeVersion: undefined,
   sequence: 0,
   ticketMs: undefined,
@@ -23,7 +24,7 @@ export function checkedOnce(options: HandleOptions): Once | undefined {
     throw badArgument('idempotencyKey', `it must be a text of 1 to ${keyBytesMax} bytes`);
   if (sequence !== undefined && (idempotencyKey === undefined || !isWhole(sequence, 0)))
     throw badArgument('sequence', 'it must be a whole number from 0, and needs an idempotencyKey');
-  const { ifRangeVersion } = options;
+  const { ifRangeVersion, _ageMs } = options;
   if (ifRangeVersion !== undefined && (idempotencyKey === undefined || !isWhole(ifRangeVersion, 0)))
     throw badArgument(
       'ifRangeVersion',
@@ -46,6 +47,7 @@ export function checkedOnce(options: HandleOptions): Once | undefined {
   return {
     idempotencyKey,
     fingerprint: _fingerprint && new Uint8Array(_fingerprint),
+    ageMs: Math.max(0, Number(_ageMs) || 0),
     ifRangeVersion,
     sequence: sequence ?? 0,
     ticketMs: autoCommit ? undefined : (ticketMs ?? defaultTicketMs),

@@ -2,12 +2,11 @@
 // to it, unless something blocks that switch. Each partition is waited for once: after that its
 // calls go ahead, in whichever version it has, so a rolling deployment does not slow them down.
 
-import { timerMsMax } from '../../../base/option-table.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Versions } from '../../../typed/service/versions.ts';
 import { type EarlyCall, versionRefusal } from '../../replica/index.ts';
 import type { Route, WaitOptions } from '../../shared/index.ts';
-import { waited } from '../../shared/index.ts';
+import { CallTime } from './call-time.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import type { Owner } from './typed-handles.ts';
 
@@ -41,30 +40,11 @@ export class FirstCalls {
     options: Options,
     call: (rest: Options) => Promise<Result>,
   ): Promise<Result> {
-    const { clock } = this.#owner.timing;
-    const { timeoutMs, signal } = options;
-    // The call itself refuses a bad option.
-    const isTimeout = timeoutMs === undefined || (timeoutMs > 0 && timeoutMs <= timerMsMax);
-    if (!isTimeout || !(signal === undefined || signal instanceof AbortSignal))
-      return call(options);
-    const deadlineMs = clock.monotonicMs() + (timeoutMs ?? Infinity);
+    const time = new CallTime(this.#owner.timing, options);
     const early = { partitionId, version: this.#version - 1, command };
-    let timer: { cancel(): void } | undefined;
-    try {
-      await waited<void>({ deadlineMs, signal }, (wait) => {
-        if (timeoutMs !== undefined)
-          timer = clock.setTimer(timeoutMs, () => wait.fail(versionRefusal(early, [])));
-        this.#waitFor(early).then(
-          () => wait.succeed(),
-          (error: unknown) => wait.fail(error as Error),
-        );
-      });
-    } finally {
-      timer?.cancel();
-    }
+    await time.until(this.#waitFor(early), () => versionRefusal(early, []));
     this.#pass(partitionId);
-    if (timeoutMs === undefined) return call(options);
-    return call({ ...options, timeoutMs: Math.max(1, deadlineMs - clock.monotonicMs()) });
+    return call(time.rest());
   }
 
   #waitFor(early: EarlyCall): Promise<void> {

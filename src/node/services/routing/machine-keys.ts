@@ -18,6 +18,7 @@ import type { WriteArguments } from '../../replica/index.ts';
 import { checkedKey } from '../../replica/index.ts';
 import type { NodeSettings, Route, WaitOptions } from '../../shared/index.ts';
 import { nameOfMachine, spaceOfName } from '../../shared/index.ts';
+import { CallTime } from './call-time.ts';
 
 export interface MachineRange extends HashRange {
   readonly rangeVersion: number;
@@ -79,21 +80,23 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
       { code: 'NO_LEADER' },
     );
   };
+  const afterPlacing = async <Options extends WaitOptions | undefined, Result>(
+    name: string,
+    options: Options,
+    call: (options: Options) => Promise<Result>,
+  ): Promise<Result> => {
+    const timing = { clock: settings.clock, attemptMs: settings.proposalTimeoutMs };
+    const time = new CallTime(timing, options);
+    await source.awaitPlaced(name, options);
+    return await call(time.rest());
+  };
   let listed: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
   const keys: MachineKeys = {
     isPlaced: () => spaceNow() !== undefined,
     whenPlaced: (options) =>
       name === undefined || keys.isPlaced() ? undefined : source.awaitPlaced(name, options),
-    oncePlaced(options, call) {
-      const waiting = keys.whenPlaced(options);
-      if (waiting === undefined) return call(options);
-      const sinceMs = settings.clock.monotonicMs();
-      return waiting.then(() => {
-        if (options?.timeoutMs === undefined) return call(options);
-        const restMs = options.timeoutMs - (settings.clock.monotonicMs() - sinceMs);
-        return call({ ...options, timeoutMs: Math.max(1, restMs) });
-      });
-    },
+    oncePlaced: (options, call) =>
+      name === undefined || keys.isPlaced() ? call(options) : afterPlacing(name, options, call),
     route: (key) => keys.routeAt(keys.hashOf(key)),
     routeAt: (hash) =>
       keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),

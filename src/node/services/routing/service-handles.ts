@@ -3,7 +3,8 @@
 // partition may be in.
 
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
-import { isThenable } from '../../../base/thenables.ts';
+import { sleep } from '../../../base/sleep.ts';
+import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Operation } from '../../../typed/commands/operations.ts';
@@ -26,6 +27,8 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
+import { CallTime } from './call-time.ts';
+import { type Draw, drawnForRepetition, isGivenKey } from './drawn-keys.ts';
 import { FirstCalls } from './first-calls.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { answerIn, type Owner } from './typed-handles.ts';
@@ -100,17 +103,40 @@ function newHandle(access: ServiceAccess): object {
 
 const retried: WriteOptions = { retry: true };
 
+/** How often a call begins again because ranges or versions have changed. */
+const roundsMax = 8;
+
 /** The usual call waits for nothing before it is written, and needs no asynchronous function. */
 function write(method: Method, given: unknown, callOptions?: CallOptions): Promise<unknown> {
   try {
     const options = checkedOptions<CallOptions>(callOptions);
     const parsing = parsedInput(method.operation, given);
     return isThenable(parsing)
-      ? parsing.then(({ value }) => writeParsed(method, given, value, options))
+      ? writeOnceParsed(method, given, parsing, options)
       : writeParsed(method, given, parsing.value, options);
   } catch (error) {
     return Promise.reject(asError(error));
   }
+}
+
+async function writeOnceParsed(
+  method: Method,
+  given: unknown,
+  parsing: PromiseLike<Parsed>,
+  options: CallOptions,
+): Promise<unknown> {
+  // The schema may still fail after a bad timeout has ended the call.
+  watch(parsing, () => {});
+  const time = new CallTime(method.access.owner.timing, withRetry(options));
+  const { value } = await time.untilParsed(parsing);
+  return await writeParsed(method, given, value, time.rest());
+}
+
+/** A command is retried by default, and so has the longer timeout during its waits too. */
+function withRetry(options: CallOptions): CallOptions {
+  // A spread alone would miss the getters of a class.
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence } = options;
+  return { ...options, timeoutMs, signal, retry, idempotencyKey, sequence } as CallOptions;
 }
 
 /** @throws INVALID_ARGUMENT */
@@ -123,11 +149,48 @@ function writeParsed(
   const { keys } = method.access;
   const key = valid(keyOf, method.operation, input);
   if (!keys.isPlaced())
-    return keys.oncePlaced({ retry: true, ...options }, (rest) => write(method, given, rest));
+    return keys.oncePlaced(withRetry(options), (rest) => write(method, given, rest));
   const pending = { route: routeOf(method, key), key, given, input, options };
-  if (isSettled(method, pending.route, options))
+  const { idempotencyKey } = options;
+  return typeof idempotencyKey !== 'string' || isGivenKey(method.operation, given, key)
+    ? writeRouted(method, pending)
+    : writeDrawn(method, pending, idempotencyKey);
+}
+
+/** Writes a command whose key may be another one when the call is repeated. */
+async function writeDrawn(
+  method: Method,
+  first: Pending<CallOptions>,
+  idempotencyKey: string,
+): Promise<unknown> {
+  const { access, operation } = method;
+  const { given } = first;
+  const time = new CallTime(access.owner.timing, withRetry(first.options));
+  const drawAgain = async (): Promise<Draw> => {
+    const { value: input } = await inTime(time, parsedInput(operation, given));
+    return { input, key: valid(keyOf, operation, input) };
+  };
+  for (let round = 1; ; round++) {
+    const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
+    const route = access.keys.route(draw.key);
+    try {
+      return await writeRouted(method, { ...draw, route, given, options: time.rest() });
+    } catch (error) {
+      const isOutlived =
+        isKommanderError(error, 'PARTITION_MOVED') && error.details.rangeVersion !== undefined;
+      if (!isOutlived || round === roundsMax) throw error;
+    }
+  }
+}
+
+/** @throws INVALID_ARGUMENT */
+function writeRouted(method: Method, pending: Pending<CallOptions>): Promise<unknown> {
+  const { route, key, input, options } = pending;
+  if (isSettled(method, route, options))
     return send(method, pending, sameCall(method, key, input), options);
-  return mixedCall(method, pending).then(([call, rest]) => send(method, pending, call, rest));
+  return mixedCall(method, { ...pending, options: withRetry(options) }).then(([call, rest]) =>
+    send(method, pending, call, rest),
+  );
 }
 
 /** @throws INVALID_ARGUMENT */
@@ -147,13 +210,22 @@ function send(
 }
 
 function writeOptionsOf(
-  { given, input }: Pending<CallOptions>,
+  { given, input, ifRangeVersion }: Pending<CallOptions>,
   call: Call,
-  options: CallOptions,
+  options: HandleOptions,
 ): HandleOptions {
-  const { timeoutMs, signal, retry = true, idempotencyKey, sequence } = options;
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _ageMs } = options;
   const _fingerprint = idempotencyKey === undefined ? undefined : fingerprintOf(call, given, input);
-  const all = { timeoutMs, signal, retry, idempotencyKey, sequence, _fingerprint };
+  const all = {
+    timeoutMs,
+    signal,
+    retry,
+    idempotencyKey,
+    sequence,
+    ifRangeVersion,
+    _fingerprint,
+    _ageMs,
+  };
   // The node refuses a misspelt name, and warns of any other.
   copyUnknownOptions(options, all);
   return all as HandleOptions;
@@ -186,9 +258,6 @@ async function attempted(result: Promise<unknown>): Promise<unknown> {
   }
 }
 
-/** How often a query of all partitions begins again because their ranges have changed. */
-const roundsMax = 8;
-
 async function read(
   method: Method,
   given: unknown,
@@ -196,11 +265,12 @@ async function read(
 ): Promise<unknown> {
   const { access, name, operation } = method;
   const { keys } = access;
-  const options = checkedOptions<ReadOptions>(readOptions);
-  const { value: input } = await parsedInput(operation, given);
+  const time = new CallTime(access.owner.timing, checkedOptions<ReadOptions>(readOptions));
+  const { value: input } = await inTime(time, parsedInput(operation, given));
   const key = valid(keyOf, operation, input);
-  if (!keys.isPlaced()) return keys.oncePlaced(options, (rest) => read(method, given, rest));
+  if (!keys.isPlaced()) return keys.oncePlaced(time.rest(), (rest) => read(method, given, rest));
   const askAt = async (route: Route): Promise<unknown> => {
+    const options = time.rest();
     const [call, rest] = isSettled(method, route)
       ? [sameCall(method, key, input), options]
       : await mixedCall(method, { route, key, given, input, options });
@@ -273,6 +343,7 @@ interface Pending<Options> {
   readonly given: unknown;
   readonly input: unknown;
   readonly options: Options;
+  readonly ifRangeVersion?: number;
 }
 
 /**
@@ -289,20 +360,19 @@ async function mixedCall<Options extends CallOptions>(
   const { access, name: command } = method;
   const { owner, versions } = access;
   const { route, options } = pending;
-  const beganMs = owner.timeMs();
-  const rest = (): Options => {
-    if (options.timeoutMs === undefined) return options;
-    const spentMs = Math.max(0, owner.timeMs() - beganMs);
-    return { ...options, timeoutMs: Math.max(1, options.timeoutMs - spentMs) };
-  };
+  const time = new CallTime(owner.timing, options);
+  const isRetried = method.kind === 'commands' && options.retry === true;
   for (let round = 1; ; round++) {
-    const early = { ...(await versionAt(access, route, rest())), command };
-    const call = await callAt(method, pending, early.version);
-    if ('inputs' in call) return [call, rest()];
+    const found = await (isRetried
+      ? versionWithRetries(access, route, time)
+      : versionAt(access, route, time.rest()));
+    const early = { ...found, command };
+    const call = await callAt(method, pending, { version: early.version, time });
+    if ('inputs' in call) return [call, time.rest()];
     try {
       if (early.version > versions.newest.number || round > versions.all.length + roundsMax)
         throw versionFailure(early).toError(false);
-      const { timeoutMs, signal } = rest();
+      const { timeoutMs, signal } = time.rest();
       await owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
     } catch (error) {
       throw isKommanderError(error, 'MACHINE_VERSION') ? Object.assign(error, call) : error;
@@ -314,7 +384,7 @@ async function mixedCall<Options extends CallOptions>(
 async function callAt(
   method: Method,
   { key, given, input }: Pending<CallOptions>,
-  version: number,
+  { version, time }: { readonly version: number; readonly time: CallTime<WaitOptions> },
 ): Promise<Call | { readonly cause?: unknown }> {
   const { access, kind, name } = method;
   const { all, oldest, newest } = access.versions;
@@ -326,11 +396,13 @@ async function callAt(
     if (operation === undefined) return {};
     try {
       const isSame = number >= method.sameSince;
-      const value = isSame ? input : (await parsed(operation.options?.input, given)).value;
+      const schema = operation.options?.input;
+      const value = isSame ? input : (await inTime(time, parsed(schema, given))).value;
       // The call was routed by the key of the newest version.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
       inputs.push(value);
     } catch (cause) {
+      if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED')) throw cause;
       return { cause };
     }
   }
@@ -349,6 +421,39 @@ export async function versionAt(
   const version = answer[1] as number;
   if (version <= access.versions.newest.number) access.reached.set(partitionId, version);
   return { partitionId, version };
+}
+
+/** Pauses between two questions, per `attemptMs`. */
+const pausesPerAttempt = 50;
+
+/**
+ * Asks for the version as a retried write is sent: again and again until its time is over, so that
+ * neither a lost connection nor a silent leader ends the call.
+ */
+async function versionWithRetries(
+  access: ServiceAccess,
+  route: Route,
+  time: CallTime<CallOptions>,
+): ReturnType<typeof versionAt> {
+  const { clock, attemptMs } = access.owner.timing;
+  for (;;) {
+    try {
+      const timeoutMs = Math.max(1, Math.min(attemptMs, time.restMs));
+      return await versionAt(access, route, { ...time.rest(), timeoutMs });
+    } catch (error) {
+      if (!isKommanderError(error) || !error.retryable || error.code === 'QUEUE_FULL') throw error;
+      const pauseMs = Math.ceil(attemptMs / pausesPerAttempt);
+      if (time.restMs <= pauseMs) throw error;
+      await time.until(sleep(clock, pauseMs), () => error);
+    }
+  }
+}
+
+function inTime<Value>(
+  time: CallTime<WaitOptions>,
+  parsing: Value | Promise<Value>,
+): Value | Promise<Value> {
+  return isThenable(parsing) ? time.untilParsed(parsing as Promise<Value>) : parsing;
 }
 
 /** @throws INVALID_ARGUMENT */

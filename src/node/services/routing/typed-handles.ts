@@ -3,7 +3,6 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
-import type { Clock } from '../../../ports/clock.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -29,6 +28,7 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
+import type { Timing } from './call-time.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
 
@@ -46,8 +46,7 @@ export interface Owner {
   readonly indexOf: (partitionId: PartitionId) => LogIndex;
   /** The node's time in milliseconds since 1970. */
   readonly timeMs: () => number;
-  /** The node's clock, and the default timeout of a call. */
-  readonly timing: { readonly clock: Clock; readonly attemptMs: number };
+  readonly timing: Timing;
   /** Waits until some replica has applied this entry. @throws as `entries` */
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;
   /** @throws INVALID_ARGUMENT this node was not given the machine */

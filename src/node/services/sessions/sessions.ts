@@ -6,6 +6,7 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
+import { timestampsPerMs } from '../../../time/timestamp.ts';
 import { obstaclesOf, ownReplicaId } from '../../peers/index.ts';
 import type { Write } from '../../replica/index.ts';
 import {
@@ -90,10 +91,14 @@ function newSession(services: Services): OwnSession {
   return { session: parts.join('.'), sequence: 0 };
 }
 
-export function firstStamp({ replicas, time }: Services, { partitionId }: Destination): number {
-  // Stamps from a wrong clock may have raised `forgottenStamp` above the time.
-  const knownStamp = replicas.partitions.get(partitionId)?.ledger?.forgottenStamp ?? 0;
-  return Math.max(knownStamp + 1, time.hybrid.now());
+/** The time at which the call began. */
+export function firstStamp({ replicas, time }: Services, { partitionId, write }: Call): number {
+  const ageMs = write.once?.ageMs ?? 0;
+  // Stamps from a wrong clock may have raised `forgottenStamp` above the time. But for an old call,
+  // the end of its own key may have done that.
+  const ledger = ageMs < graceMs(replicas) ? replicas.partitions.get(partitionId)?.ledger : undefined;
+  const stamp = time.hybrid.now() - Math.ceil(ageMs * timestampsPerMs);
+  return Math.max((ledger?.forgottenStamp ?? 0) + 1, stamp);
 }
 
 export function addCommands(commands: ProposalInput[], { payloads }: Write): void {
@@ -121,7 +126,8 @@ async function writeIn(services: Services, session: OwnSession, call: Call): Pro
     mayForward: write.mayForward,
     limits: write,
   };
-  const begunMs = nowMs(services);
+  const isKeyed = write.once?.idempotencyKey !== undefined;
+  const begunMs = nowMs(services) - (write.once?.ageMs ?? 0);
   for (let stamp = firstStamp(services, call); ; ) {
     const request = stampedRequest(services, session, stamp, call);
     const submission = new Submission(services, request, routing);
@@ -137,14 +143,12 @@ async function writeIn(services: Services, session: OwnSession, call: Call): Pro
     if (submission.hasMoved && forgottenStamp < stamp)
       throw rangeOutlived(partitionId, routing.rangeVersion);
     // An earlier call with this key may have been forgotten while this one was under way.
-    const isLate =
-      write.once?.idempotencyKey !== undefined &&
-      nowMs(services) - begunMs >= graceMs(services.replicas);
+    const isLate = isKeyed && nowMs(services) - begunMs >= graceMs(services.replicas);
     if (submission.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may
-    // begin anew.
-    stamp = Math.max(stamp + 1, forgottenStamp + 1, services.time.hybrid.now());
+    // begin anew. A key's stamp rises no further than it must, because the key may yet be forgotten.
+    stamp = Math.max(stamp + 1, forgottenStamp + 1, isKeyed ? 0 : services.time.hybrid.now());
     if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }
 }

@@ -60,7 +60,7 @@ async function decide(
   readonly receipt: Receipt;
 }> {
   const checked = checkedOptions(options);
-  checkOptionNames(services, checked, 'write');
+  checkOptionNames(services, checked, 'decision');
   const to = homeOfTicket(ticket);
   const limits = limitsOf(services, checked, retryingMs(services));
   sendAllGathered(services);

@@ -70,6 +70,8 @@ export interface WriteOptions extends ReplicateOptions {
 export interface HandleOptions extends WriteOptions {
   /** Stands for the write when two calls with one `idempotencyKey` are compared. */
   readonly _fingerprint?: Uint8Array | undefined;
+  /** How long a call with an `idempotencyKey` has waited before it reaches the node. */
+  readonly _ageMs?: number | undefined;
 }
 
 export interface TicketOptions extends WriteOptions {

@@ -1,0 +1,98 @@
+// The time of a call that waits before it reaches the node: for its schema, for its partitions, or
+// for their version. Each wait passes the options on with what is left of the timeout. A call with
+// an idempotency key also carries its age, because its key may be forgotten while it waits.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { timerMsMax } from '../../../base/option-table.ts';
+import { watch } from '../../../base/thenables.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import type { HandleOptions, WaitOptions } from '../../shared/index.ts';
+import { badArgument, retryingMsOf, waited } from '../../shared/index.ts';
+
+export interface Timing {
+  readonly clock: Clock;
+  /** The default timeout of a call that is not retried. */
+  readonly attemptMs: number;
+}
+
+/** Begins when it is made. */
+export class CallTime<Options extends WaitOptions | undefined> {
+  readonly #timing: Timing;
+  readonly #options: Options;
+  /** Undefined if each step of the call has a default of its own. */
+  readonly #timeoutMs: number | undefined;
+  readonly #beganMs: number;
+
+  /** @throws INVALID_ARGUMENT */
+  constructor(timing: Timing, options: Options) {
+    const { timeoutMs, retry, idempotencyKey }: HandleOptions = options ?? {};
+    const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= timerMsMax;
+    if (timeoutMs !== undefined && !isTime) throw badArgument('timeoutMs', timeoutMs);
+    const isRetried = retry === true || idempotencyKey !== undefined;
+    this.#timing = timing;
+    this.#options = options;
+    this.#timeoutMs = timeoutMs ?? (isRetried ? retryingMsOf(timing.attemptMs) : undefined);
+    this.#beganMs = timing.clock.monotonicMs();
+  }
+
+  /** 0 or less once the timeout has run out; Infinity without one. */
+  get restMs(): number {
+    return (this.#timeoutMs ?? Infinity) - this.#spentMs;
+  }
+
+  get #spentMs(): number {
+    return this.#timing.clock.monotonicMs() - this.#beganMs;
+  }
+
+  /** The options for the next step of the call. */
+  rest(): Options {
+    if (this.#timeoutMs === undefined || this.#spentMs < 1) return this.#options;
+    const { idempotencyKey, _ageMs = 0 }: HandleOptions = this.#options ?? {};
+    const rest = { ...this.#options, timeoutMs: Math.max(1, this.restMs) };
+    return idempotencyKey === undefined ? rest : { ...rest, _ageMs: _ageMs + this.#spentMs };
+  }
+
+  /**
+   * Waits for a promise until the timeout or the signal ends the call.
+   * @throws ABORTED, and what `late` makes
+   */
+  async until<Value>(promise: PromiseLike<Value>, late: () => Error): Promise<Value> {
+    const { restMs } = this;
+    const limits = { deadlineMs: Infinity, signal: this.#options?.signal ?? undefined };
+    let timer: { cancel(): void } | undefined;
+    // The promise may still fail after the call has ended.
+    watch(promise, () => {});
+    try {
+      return await waited<Value>(limits, (wait) => {
+        if (restMs !== Infinity)
+          timer = this.#timing.clock.setTimer(Math.max(0, restMs), () => wait.fail(late()));
+        promise.then(
+          (value) => wait.succeed(value),
+          (error: unknown) => wait.fail(error as Error),
+        );
+      });
+    } finally {
+      timer?.cancel();
+    }
+  }
+
+  /** Waits for an asynchronous schema. @throws WAIT_TIMEOUT, ABORTED */
+  async untilParsed<Value>(parsing: PromiseLike<Value>): Promise<Value> {
+    const timeoutMs = this.#timeoutMs;
+    if (timeoutMs === undefined) {
+      const options = { ...this.#options, timeoutMs: this.#timing.attemptMs };
+      return await new CallTime(this.#timing, options).untilParsed(parsing);
+    }
+    const value = await this.until(parsing, () => slowSchema(timeoutMs));
+    // A schema that blocks the thread also holds up the timer.
+    if (this.restMs <= 0) throw slowSchema(timeoutMs);
+    return value;
+  }
+}
+
+function slowSchema(timeoutMs: number): KommanderError {
+  return new KommanderError(
+    'the timeout ran out while the schema checked the input; nothing was sent. Try again, or raise timeoutMs',
+    { code: 'WAIT_TIMEOUT', details: { timeoutMs } },
+  );
+}

@@ -1,0 +1,61 @@
+// Chooses the partition of a command with an idempotency key whose schema draws its key, such as a
+// random id as a default. A repetition draws another key, but must reach the partition that has the
+// receipt. So the schema is run until the key falls into the range of the idempotency key's hash,
+// and the write is pinned to that range. Every later owner of that hash inherits the receipt.
+
+import { invalidArgument } from '../../../base/errors.ts';
+import { hashEnd } from '../../../cluster/hash-ranges.ts';
+import type { Operation } from '../../../typed/commands/operations.ts';
+import { keyOf } from '../../../typed/service/calls.ts';
+import type { MachineKeys, MachineRange } from './machine-keys.ts';
+
+export interface Draw {
+  readonly input: unknown;
+  readonly key: string;
+}
+
+/** A key counts as fixed if this many further runs of the schema give the same hash. */
+const confirmationCount = 2;
+/** In multiples of the draws that are needed on average. Random keys miss once in 10^10 calls. */
+export const patienceFactor = 24;
+const drawsMax = 65_536;
+
+/** Whether the caller's own data has the key, so that every repetition has it too. */
+export function isGivenKey(operation: Operation, given: unknown, key: string): boolean {
+  try {
+    return keyOf(operation, given) === key;
+  } catch {
+    // The function needs something that only the schema adds.
+    return false;
+  }
+}
+
+/**
+ * @returns the draw to write, and the version of the range to which it must be pinned, if any
+ * @throws INVALID_ARGUMENT no draw falls into the range; what `drawAgain` throws
+ */
+export async function drawnForRepetition(
+  keys: MachineKeys,
+  { idempotencyKey, first }: { readonly idempotencyKey: string; readonly first: Draw },
+  drawAgain: () => Promise<Draw>,
+): Promise<Draw & { readonly ifRangeVersion?: number }> {
+  const homeHash = keys.hashOf(idempotencyKey);
+  const firstHash = keys.hashOf(first.key);
+  let isFixed = true;
+  for (let count = 0, draw = first; ; count++, draw = await drawAgain()) {
+    const home = keys.ranges().find((range) => holds(range, homeHash)) as MachineRange;
+    const hash = keys.hashOf(draw.key);
+    if (holds(home, hash)) return { ...draw, ifRangeVersion: home.rangeVersion };
+    isFixed &&= hash === firstHash;
+    if (isFixed && count === confirmationCount) return first;
+    if (count >= Math.min(drawsMax, (patienceFactor * hashEnd) / (home.endHash - home.fromHash)))
+      throw invalidArgument(
+        'idempotencyKey',
+        'the schema gives this input a new key at every call, so a repetition could reach another partition and take effect twice; nothing was written. Put the key into the input',
+      );
+  }
+}
+
+function holds({ fromHash, endHash }: MachineRange, hash: number): boolean {
+  return fromHash <= hash && hash < endHash;
+}
