@@ -72,12 +72,12 @@ export function noteLeaderPosition(
 
 /**
  * Notes that a peer has served a caller in this replica's place, so that no later read here shows
- * an older state.
+ * an older state. That holds also for a replica that is yet to arrive.
  */
 export function noteShown(replicas: Replicas, partition: Partition, index: LogIndex): void {
-  if (index <= partition.lag.shownIndex || !hasReplica(partition)) return;
+  if (index <= partition.lag.shownIndex) return;
   partition.lag.shownIndex = index;
-  watch(replicas, partition);
+  if (hasReplica(partition)) watch(replicas, partition);
 }
 
 /** The index that a bounded read must see even if it asks no other node. */
