@@ -5,6 +5,7 @@ import { aFlag, type OptionTable, settingsOf, type TestRule } from '../../base/o
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { isSchema, type Schema } from './schema.ts';
 import { aSynchronousFunction, isSynchronous } from './synchronous.ts';
+import { errorClassOf } from './thrown.ts';
 
 /** The events of a service: for each name, a schema that gives the type of the data. */
 export type EventSchemas = Readonly<Record<string, Schema<never, unknown> | Schema>>;
@@ -140,6 +141,22 @@ export function query<State, Part, Input = void, Given = Input, Answer = Part>(
   if (key !== undefined && combine !== undefined)
     throw invalidOption('combine', 'of a query cannot be given together with key');
   return withOptions(read, options);
+}
+
+/**
+ * A query of a machine with `apply` alone has no context, so a third parameter is the function's
+ * own. A function that fails without a third argument has asked for the context after all.
+ */
+export function plainQuery(read: Operation): Operation {
+  if (read.options !== undefined) return read;
+  return (state, input, context) => {
+    try {
+      return (read as (state: unknown, input: unknown) => unknown)(state, input);
+    } catch (error) {
+      if (read.length < 3 || errorClassOf(error) !== 'TypeError') throw error;
+      return read(state, input, context);
+    }
+  };
 }
 
 function withOptions<State, Input, Context, Result, Options>(

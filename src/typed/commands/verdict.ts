@@ -1,7 +1,9 @@
 // Interprets what `check` has returned. The `safeParse` of a schema returns a report. Its `parse`
-// returns a copy of the command, which may have fields such as `success` or `error` of its own. So
-// a value that looks like a negative report refuses the command only if it is no such copy.
+// returns a copy of the command, and `a && b` a part of it; either may have fields such as `success`
+// or `error` of its own. So a value that looks like a negative report refuses the command only if
+// it does not come from the command.
 
+import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { isError } from './thrown.ts';
 
@@ -16,6 +18,7 @@ const reportNames = new Set([
   ...complaintNames,
   ...['data', 'value', 'output', 'typed', 'warning', 'artifacts'],
 ]);
+const falseValues: readonly unknown[] = [false, 0, '', '0', 'false'];
 const shownIssuesMax = 5;
 /** How many levels of a parsed value are compared with the given one. This ends cycles. */
 const depthMax = 4;
@@ -23,6 +26,13 @@ const depthMax = 4;
 /** If the verdict is a negative report, an error with the schema's message. */
 export function objectionIn(verdict: unknown, command: unknown): Error | undefined {
   if (!isObject(verdict) || verdict === command) return undefined;
+  const objection = reportedIn(verdict, command);
+  if (objection === undefined) return undefined;
+  for (const part of partsOf(command)) if (comesFrom(verdict, part)) return undefined;
+  return objection;
+}
+
+function reportedIn(verdict: Fields, command: unknown): Error | undefined {
   if (isError(verdict)) return isError(command) ? undefined : verdict;
   // ArkType returns its errors as an array with a summary.
   if (Array.isArray(verdict) && typeof verdict.summary === 'string')
@@ -49,6 +59,30 @@ function isNegative(verdict: Fields): boolean {
   if (flag !== undefined) return !flag;
   const { error, issues } = verdict;
   return Boolean(error) || (Array.isArray(issues) && isIssue(issues[0]));
+}
+
+/** The command, and every object in it once. */
+function partsOf(command: unknown): Set<Fields> {
+  const parts = new Set(isObject(command) ? [command] : []);
+  for (const part of parts) {
+    if (ArrayBuffer.isView(part)) continue;
+    const values = types.isMap(part) || types.isSet(part) ? part.values() : Object.values(part);
+    for (const value of values) if (isObject(value)) parts.add(value);
+  }
+  return parts;
+}
+
+/** Whether `part` itself says everything that makes `verdict` look negative. */
+function comesFrom(verdict: Fields, part: Fields): boolean {
+  if (verdict === part) return true;
+  if (isError(verdict) || Array.isArray(verdict)) return false;
+  // A schema may have converted the flag.
+  const hasFlag = (name: string): boolean => falseValues.includes(part[name]);
+  const hasComplaint = (name: string): boolean => resembles(verdict[name], part[name], 0);
+  return (
+    flagNames.every((name) => verdict[name] !== false || hasFlag(name)) &&
+    complaintNames.every((name) => isEmpty(verdict[name]) || hasComplaint(name))
+  );
 }
 
 /** Whether `verdict` is the parsed command, with fields perhaps dropped, added or converted. */

@@ -171,8 +171,8 @@ test('a negative report of a schema refuses with its message, whatever fields th
   for (const fields of [{}, { success: false, error: 'own', issues: [{ message: 'own' }] }]) {
     const command = { by: 'x', ...fields };
     for (const check of checks) assert.throws(() => passes(check, command), /: (by: )?wrong$/);
-    assert.throws(() => passes(() => ({ success: false }), command), /check\(\) refused it/);
   }
+  assert.throws(() => passes(() => ({ success: false }), { by: 'x' }), /check\(\) refused it/);
   for (const check of checks.slice(0, 2)) assert.ok(passes(check, { by: 1 }));
   assert.ok(passes((value) => ({ value, error: undefined }), 1));
 });
@@ -202,4 +202,24 @@ test('a parsed command passes although it looks like a negative report', () => {
       passes((given) => v.parse(schema, given), command),
       JSON.stringify(command),
     );
+});
+
+test('a part of the command passes, and so does a copy of it with fewer fields', () => {
+  for (const result of [
+    { success: false, durationMs: 3 },
+    { ok: false },
+    { error: 'timed out' },
+    { issues: [{ message: 'own' }] },
+  ]) {
+    const command = { job: 7, runs: [{ result: { ...result, sentBy: 'probe' } }] };
+    assert.ok(passes(() => result, command), JSON.stringify(result));
+    assert.ok(passes(() => result, { ...result, sentBy: 'probe', at: 3 }));
+    assert.throws(() => passes(() => result, { job: 7, runs: [{ result: { success: true } }] }));
+  }
+  assert.ok(passes(({ error }) => error, { error: new Error('own') }));
+  assert.ok(passes(() => ({ ok: false }), { ok: 'false', more: 1 }));
+  const cyclic = { result: { success: false }, all: new Map() };
+  cyclic.all.set('self', cyclic);
+  const safeParse = (command: unknown) => v.safeParse(v.object({ job: v.number('wrong') }), command);
+  assert.throws(() => passes(safeParse, cyclic), /job/);
 });

@@ -2,7 +2,7 @@
 // of every version that a partition may be in, and an entry runs as it first did.
 
 import { FreeKommanderError } from '../../base/errors.ts';
-import type { Operation } from '../commands/operations.ts';
+import { type Operation, plainQuery } from '../commands/operations.ts';
 import type { AnyDefinition } from '../definition.ts';
 
 export interface Version {
@@ -26,12 +26,15 @@ export interface Versions {
 
 export function versionsOf(definition: AnyDefinition): Versions {
   const { version: number = 1, previous, commands, queries } = definition;
+  const isPlain = number === 1 && commands === undefined;
   const newest: Version = {
     number,
     definition,
-    isPlain: number === 1 && commands === undefined,
+    isPlain,
     commands: new Map(Object.entries(commands ?? {})),
-    queries: new Map(Object.entries(queries ?? {})),
+    queries: new Map(
+      Object.entries(queries ?? {}).map(([name, each]) => [name, isPlain ? plainQuery(each) : each]),
+    ),
   };
   const earlier =
     previous === undefined ? [] : versionsOf(previous.definition as AnyDefinition).all;

@@ -10,6 +10,7 @@ import { timestampWallMs } from '../../../time/timestamp.ts';
 import type { Operation } from '../../../typed/commands/operations.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';
+import { versionsOf } from '../../../typed/service/versions.ts';
 import type { OwnStore } from '../../../typed/instance.ts';
 import { instanceOf, type Machine } from '../../../typed/machine.ts';
 import { commandType } from '../../../typed/service/formats.ts';
@@ -105,7 +106,8 @@ async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
   // A database refuses the writes of queries, and undoes a command that fails.
   if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, () => []);
-  await checkSteps(specimen, replay, (entry) => readsOf(check, definition.queries ?? {}, entry));
+  const { queries } = versionsOf(definition).newest;
+  await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
   const replayed = () => replay.entries();
   const mistake =
     (await findLateRefusal(definition, replayed)) ??
@@ -132,13 +134,13 @@ function checkArguments(given: object, queries: object): void {
 /** @param entry the last one that was applied */
 function readsOf(
   check: object,
-  queries: Readonly<Record<string, Operation>>,
+  queries: ReadonlyMap<string, Operation>,
   entry: CommittedEntry | undefined,
 ): Read<object>[] {
   const context = { timeMs: timestampWallMs(entry?.timestamp ?? 0) };
   const { reads = [], queries: asked = {} } = check as AnyCheck;
   return [
-    ...Object.entries(queries).flatMap(([name, query]) =>
+    ...[...queries].flatMap(([name, query]) =>
       (asked[name] ?? [undefined]).map((argument) => ({
         name: `the query "${name}"`,
         async run(state: object) {
