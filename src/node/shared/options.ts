@@ -74,6 +74,8 @@ export interface NodeSettings
   readonly hasDiscovery: boolean;
   /** Whether the cluster must have `partitions` partitions. If not, the node takes its number. */
   readonly requiresPartitions: boolean;
+  /** `memoryGuard` is true, and not merely by default. */
+  readonly hasExplicitGuard: boolean;
   /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
   readonly electionMs: number;
   readonly storeHome: StoreHome;
@@ -239,6 +241,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     logger,
     electionMs: checked.tickMs * checked.electionTicks,
     requiresPartitions: options.partitions !== undefined && bootstrapExpect === 0,
+    hasExplicitGuard: options.memoryGuard === true,
   };
 }
 

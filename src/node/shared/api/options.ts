@@ -247,7 +247,8 @@ export interface NodeOptions {
   /**
    * Whether writes that may add data are refused when this node's
    * [memory](docs/operate/disks-and-memory.md#memory) is nearly full, and a state that does not fit
-   * is not restored. Default: `true`.
+   * is not restored. Unless `true` is given, a steady level that the writes have not caused is
+   * tolerated. Default: `true`.
    */
   readonly memoryGuard?: boolean;
   /**
