@@ -35,6 +35,8 @@ export interface MemoryNeeds {
 }
 
 export interface MemoryGauge {
+  /** Only the library's gauges have this: the application has not passed a gauge of its own. */
+  readonly _isDefault?: boolean;
   /**
    * Called at least once per election timeout, and much more often under load.
    *

@@ -76,6 +76,8 @@ export interface MemoryUse {
    * allocate in one piece. Default: 0.
    */
   readonly imminentHeapBytes?: number;
+  /** Only the library's machines tell this: the whole state was seen, and takes next to nothing. */
+  readonly _isTiny?: boolean;
 }
 
 export interface StateMachine {

@@ -299,6 +299,7 @@ export class MemoryStore implements ServiceStore {
         use.stateBytes === undefined ? undefined : use.stateBytes + (kept.stateBytes ?? 0),
       spareHeapBytes: Math.max(...spares.map((bytes) => bytes ?? 0)),
       imminentHeapBytes: Math.max(use.imminentHeapBytes ?? 0, kept.imminentHeapBytes ?? 0),
+      _isTiny: use._isTiny === true && kept._isTiny === true,
     };
   }
 }

@@ -26,6 +26,7 @@ import {
 import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
 import { outlineOf } from './state-outline.ts';
+import { isTiny } from './tiny-state.ts';
 
 /**
  * The store of one replica. Without a codec, its methods throw INVALID_OPTION, with the path, for a
@@ -154,7 +155,8 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
       snapshotDigest = undefined;
     },
     memoryUse(state, commandCount) {
-      if (state !== undefined) return { stateBytes, ...heapNeedsOf(state, measure, commandCount) };
+      if (state !== undefined)
+        return { stateBytes, ...heapNeedsOf(state, measure, commandCount), _isTiny: isTiny(state) };
       return { stateBytes, spareHeapBytes: 0, imminentHeapBytes: reader?.imminentHeapBytes ?? 0 };
     },
   };

@@ -26,7 +26,7 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     logger,
     listeners,
     worker: _,
-    memoryGauge: __,
+    memoryGauge,
     ...plain
   } = options;
   if (clock !== undefined && clock !== systemClock)
@@ -35,7 +35,8 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
       'cannot be used in a worker thread; omit it, or omit the option worker',
     );
   return {
-    plain,
+    // The thread does not see the gauge, by which the application asks for the guard.
+    plain: memoryGauge ? { ...plain, memoryGuard: plain.memoryGuard ?? true } : plain,
     wal: sentBlueprint(channel, 'wal', wal),
     transport: sentBlueprint(channel, 'transport', transport),
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },

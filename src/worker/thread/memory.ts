@@ -11,6 +11,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { ChannelToApplication } from '../protocol.ts';
 
 export class StandInGauge implements MemoryGauge {
+  readonly _isDefault: boolean = true;
   readonly uses: Map<PartitionId, MemoryUse> = new Map();
   readonly #channel: ChannelToApplication;
   #reading: MemoryReading = {

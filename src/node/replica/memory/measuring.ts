@@ -4,19 +4,19 @@
 
 import { choice, list, nothing, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, connectedIds, isConnected, takesCalls } from '../../peers/index.ts';
-import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
+import type { MemoryLimit } from '../../shared/index.ts';
 import { fullnessOf, limitsIn, usesOf } from '../../shared/index.ts';
 
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
 import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
+import { isShort, refusalMark } from './tolerance.ts';
 
 /**
  * Election timeouts for which a notice holds. A full node may stand still for several while it
@@ -71,19 +71,6 @@ function phaseOf({ memory: { status }, snapshots, comparisons }: Replicas): Memo
   return isShort(status) ? 'refusing' : 'writing';
 }
 
-function refusalMark(
-  before: MemoryStatus,
-  phase: MemoryNeeds['phase'],
-  limit: MemoryLimit,
-): number {
-  if (isShort(before)) return fullnessMarks.relieved;
-  return phase === 'snapshotting' && limit === 'heap' ? fullnessMarks.fullInSnapshot : 1;
-}
-
-function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
-  return isRefusing && nearestLimit !== 'quota';
-}
-
 /**
  * @param isRound whether to do also what costs too much for every tick: sum up thousands of
  *   partitions, and repeat a notice
@@ -103,10 +90,10 @@ export function measureMemory(replicas: Replicas, isRound = false): void {
   const shares = Object.entries(fullnessOf(figures)) as [MemoryLimit, number][];
   shares.sort(([, one], [, other]) => other - one);
   // A quota is exact, so its refusal can end at the same figure at which it began.
-  const refused = shares.find(([limit, share]) =>
+  const [refused] = shares.filter(([limit, fullness]) =>
     limit === 'quota'
-      ? share >= 1
-      : settings.memoryGuard && share >= refusalMark(before, memory.phase, limit),
+      ? fullness >= 1
+      : settings.memoryGuard && fullness >= refusalMark(replicas, figures, { limit, fullness }),
   );
   const [nearestLimit, fullness = 0] = refused ?? shares[0] ?? [];
   const status = { ...figures, nearestLimit, fullness, isRefusing: refused !== undefined };

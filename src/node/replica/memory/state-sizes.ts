@@ -80,6 +80,13 @@ export function stateTotals(
   return { stateBytes, spareHeapBytes: spares.reduce((sum, bytes) => sum + bytes) };
 }
 
+/** Whether every machine has last told that its state cannot be what fills memory. */
+export function areStatesTiny({ partitions, memory }: Replicas): boolean {
+  for (const partition of partitions.values())
+    if (holdsState(partition) && memory.uses.get(partition)?._isTiny !== true) return false;
+  return true;
+}
+
 /** The figures that the machine tells, without the invalid ones. */
 export function usedBy(machine: StateMachine | undefined): Required<MemoryUse> {
   let use: Partial<MemoryUse> | undefined;
@@ -92,6 +99,7 @@ export function usedBy(machine: StateMachine | undefined): Required<MemoryUse> {
     stateBytes: asBytes(use?.stateBytes),
     spareHeapBytes: asBytes(use?.spareHeapBytes) ?? 0,
     imminentHeapBytes: asBytes(use?.imminentHeapBytes) ?? 0,
+    _isTiny: use?._isTiny === true,
   };
 }
 

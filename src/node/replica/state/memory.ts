@@ -31,6 +31,11 @@ export interface MemoryWatch {
   readonly cursors: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
+  /**
+   * For each limit, the fullness that the writes have not caused: that of the start, or that which
+   * the application has reached beside small states.
+   */
+  readonly steadyLevels: Partial<Record<'heap' | 'resident', number>>;
   /** What the gauge was last told. */
   phase: MemoryNeeds['phase'];
   /** The estimated size of the writes since the last measurement. */
@@ -56,6 +61,7 @@ export function newMemoryWatch(): MemoryWatch {
     uses: new WeakMap(),
     cursors: {},
     shortages: new Map(),
+    steadyLevels: {},
     phase: 'writing',
     admittedBytes: 0,
     appliedEntries: 0,

@@ -52,6 +52,7 @@ interface Collection {
 }
 
 class ProcessGauge implements MemoryGauge {
+  readonly _isDefault = true;
   readonly #heapLimitBytes = ownHeapLimit();
   #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
   #last: Collection | undefined;

@@ -1,0 +1,63 @@
+// Decides at which fullness writes are refused. A refusal helps only if the writes are what fills
+// memory, but the application's own data counts too. So unless the application has asked for the
+// guard, a node goes on at a high but steady level that its states have not caused, or with which
+// it has started.
+
+import { fullnessMarks } from '../../../base/thresholds.ts';
+import type { MemoryStatus } from '../../shared/index.ts';
+import { usesOf } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { areStatesTiny } from './state-sizes.ts';
+
+type Figures = Pick<MemoryStatus, 'process' | 'spareHeapBytes' | 'stateBytes'>;
+
+/** States count as small while they are known to need less than this share of a limit. */
+const smallShare = 1 / 64;
+/** How far fullness may rise above a steady level: 2.4 % of the heap. */
+const slack = 0.03;
+/**
+ * Small states are not refused below this fullness, so the application may fill its memory slowly.
+ * Other states are always refused from here on, so that restarts do not raise the mark step by step.
+ */
+const toleratedFullness = 1.06;
+
+/** The fullness of a limit from which writes are refused now. Called once per measurement. */
+export function refusalMark(
+  replicas: Replicas,
+  figures: Figures,
+  { limit, fullness }: { readonly limit: 'heap' | 'resident'; readonly fullness: number },
+): number {
+  const { status, phase } = replicas.memory;
+  const mark = isGuardRequested(replicas) ? 1 : toleratedMark(replicas, figures, limit, fullness);
+  if (isShort(status)) return mark === 1 ? fullnessMarks.relieved : mark - slack / 2;
+  return phase === 'snapshotting' && limit === 'heap' ? mark * fullnessMarks.fullInSnapshot : mark;
+}
+
+/** Whether writes are refused for lack of memory, and not for a quota. */
+export function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
+  return isRefusing && nearestLimit !== 'quota';
+}
+
+function isGuardRequested({ settings }: Replicas): boolean {
+  const { hasExplicitGuard, memoryBytesMax, memoryGauge } = settings;
+  return hasExplicitGuard || memoryBytesMax > 0 || memoryGauge?._isDefault !== true;
+}
+
+function toleratedMark(
+  replicas: Replicas,
+  figures: Figures,
+  limit: 'heap' | 'resident',
+  fullness: number,
+): number {
+  const { memory, node } = replicas;
+  const [, limitBytes = 0] = usesOf(figures)[limit] ?? [];
+  const isSmall = figures.stateBytes + figures.spareHeapBytes < smallShare * limitBytes;
+  let level = memory.steadyLevels[limit];
+  if (level === undefined || node.isReplaying || fullness < fullnessMarks.relieved)
+    level = fullness;
+  else if (isSmall && fullness > level && fullness >= 1 && (level < 1 || areStatesTiny(replicas)))
+    level = fullness;
+  memory.steadyLevels[limit] = level;
+  if (isSmall) return Math.max(level + slack, toleratedFullness);
+  return Math.max(1, Math.min(level + slack, toleratedFullness));
+}
