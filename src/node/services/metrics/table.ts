@@ -206,13 +206,13 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'gauge',
     unit: '{entry}',
     description:
-      'The most committed entries that the peer has not confirmed in one partition that this node leads. Absent while that is not known.',
+      'The most committed entries that the peer has not confirmed in one partition that this node leads. Absent for a silent peer of which this node leads no replica.',
     labels: ['peer'],
     measure: ({ report, totals }) =>
       report.connections.map(({ peer, silentMs }) => {
         // The 0 of a node that leads nothing would pass for the lag of a peer that is down.
         const lag = totals.lagEntries.get(peer) ?? (silentMs > 0 ? undefined : 0);
-        return [totals.unmeasured.has(peer) ? undefined : lag, peer];
+        return [lag, peer];
       }),
   },
   {
