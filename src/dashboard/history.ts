@@ -81,7 +81,7 @@ function pointOf({ atMs, before, cluster }: Answers): Point {
     syncMedianMs: quantileMs(pairs, 'sync', 0.5),
     syncTailMs: slowest?.ms,
     slowestDisk: slowest?.nodeId,
-    lagEntries: largest(led.map(({ lagEntries }) => lagEntries)),
+    lagEntries: largest(led.map((row) => (row.isLagUnknown ? Number.NaN : row.lagEntries))),
   };
 }
 

@@ -64,13 +64,13 @@ export const columns: Readonly<Record<string, Column>> = {
     look: 'number wide',
   },
   Lag: {
-    cell: ({ lagEntries, laggingNode }) =>
-      !Number.isFinite(lagEntries) && laggingNode === undefined
+    cell: ({ lagEntries, isLagUnknown, laggingNode }) =>
+      isLagUnknown && laggingNode === undefined
         ? '–'
-        : html`${Number.isFinite(lagEntries) ? whole(lagEntries) : '?'} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
+        : html`${isLagUnknown ? '?' : whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
     // A replica that has confirmed nothing may be the furthest behind.
-    rank({ lagEntries, laggingNode }) {
-      if (Number.isFinite(lagEntries)) return -lagEntries;
+    rank({ lagEntries, isLagUnknown, laggingNode }) {
+      if (!isLagUnknown) return -lagEntries;
       return laggingNode ? -Infinity : 1;
     },
     isDescending: true,

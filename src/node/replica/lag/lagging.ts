@@ -67,7 +67,21 @@ export function noteLeaderPosition(
   else if (message.type === 'installSnapshot') index = message.snapshot.index;
   if (index <= partition.lag.heardIndex) return;
   partition.lag.heardIndex = index;
+  partition.lag.peerIndexes ??= new Map();
+  partition.lag.peerIndexes.set(message.from, index);
   watch(replicas, partition);
+}
+
+/** Keeps what a leader knows of its peers beyond its term, and forgets the replicas that have left. */
+export function notePeerPositions({ raft, lag }: Partition): void {
+  for (const id of lag.peerIndexes?.keys() ?? [])
+    if (!raft.progress.has(id)) lag.peerIndexes?.delete(id);
+  if (raft.role !== Role.leader) return;
+  for (const [id, { matchIndex }] of raft.progress) {
+    if (id === raft.id || matchIndex === 0) continue;
+    lag.peerIndexes ??= new Map();
+    lag.peerIndexes.set(id, Math.min(matchIndex, raft.log.commitIndex));
+  }
 }
 
 /**

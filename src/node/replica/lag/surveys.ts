@@ -18,7 +18,7 @@ import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
-import { cannotStore, committedIndex } from './lagging.ts';
+import { cannotStore, committedIndex, notePeerPositions } from './lagging.ts';
 
 export const lagLimits = {
   /** Election timeouts for the answer of a peer. */
@@ -105,6 +105,7 @@ function takeSuspects(replicas: Replicas): Partition[] {
     const isDelayed = applying.lastApplied < lag.expectedIndex || isLagging(partition);
     lag.expectedIndex = committedIndex(partition);
     lag.surveyedIndex = applying.lastApplied;
+    notePeerPositions(partition);
     if (isDelayed && isRunning(partition)) suspects.push(partition);
     else acquit(replicas, partition);
   }

@@ -1,6 +1,6 @@
 // What a partition and a node keep in order to tell whether their replicas lag (`lag/surveys.ts`).
 
-import type { LogIndex } from '../../../raft/types.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 
 export interface Lag {
   /**
@@ -22,6 +22,12 @@ export interface Lag {
    * replica lags.
    */
   missedIndex: LogIndex | undefined;
+  /**
+   * The committed entries that other replicas were last known to have: from their appends while they
+   * led, or from their answers while this replica led. A new leader hears nothing from one that is
+   * down.
+   */
+  peerIndexes: Map<ReplicaId, LogIndex> | undefined;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
   /** The latest of these verdicts in a row at which the replica was the leader. */
@@ -35,6 +41,7 @@ export function newLag(): Lag {
     surveyedIndex: 0,
     shownIndex: 0,
     missedIndex: undefined,
+    peerIndexes: undefined,
     verdictCount: 0,
     ledCount: 0,
   };

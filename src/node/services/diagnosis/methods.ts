@@ -3,6 +3,7 @@
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import { machineField, partitionsOfSpace } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/index.ts';
 import { readPeerClocks } from '../../peers/index.ts';
@@ -144,7 +145,13 @@ function partitionRow(
   const [last] = behind
     .filter(({ matchIndex }) => matchIndex < commitIndex)
     .sort((a, b) => a.matchIndex - b.matchIndex);
-  const lagEntries = isLeader ? lagOf(commitIndex, last?.matchIndex ?? commitIndex) : undefined;
+  // Without a leader, each replica tells its own position, and one that is silent may lack all.
+  const positionOf = (nodeId: NodeId): number =>
+    replicas.find((each) => each.nodeId === nodeId)?.commitIndex ?? 0;
+  const lowestIndex = isLeader
+    ? (last?.matchIndex ?? commitIndex)
+    : Math.min(commitIndex, ...[...voters, ...learners].map(positionOf));
+  const isLagUnknown = !isLeader || lagOf(commitIndex, lowestIndex) === undefined;
   return {
     partitionId,
     leader: leaderAmong(replicas),
@@ -154,7 +161,8 @@ function partitionRow(
     learners,
     commitIndex,
     isAsleep: best.isAsleep ?? false,
-    lagEntries: lagEntries ?? Number.NaN,
+    lagEntries: commitIndex - lowestIndex,
+    ...(isLagUnknown && { isLagUnknown }),
     laggingNode: last?.nodeId,
     logEntries: log?.entries ?? 0,
     bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,

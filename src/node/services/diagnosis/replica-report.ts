@@ -78,11 +78,12 @@ function delayMs(services: Services, partition: Partition, awaited: Awaited): nu
  */
 export function confirmedIndex(
   services: Services,
-  nodeId: NodeId,
-  { matchIndex }: { readonly matchIndex: LogIndex },
+  { raft, lag }: Partition,
+  { nodeId, replicaId }: { readonly nodeId: NodeId; readonly replicaId: ReplicaId },
 ): LogIndex {
-  const isLost = otherDirectoryOf(services.peers, nodeId) !== undefined;
-  return isLost ? 0 : matchIndex;
+  if (otherDirectoryOf(services.peers, nodeId) !== undefined) return 0;
+  // A replica that is down tells a new leader nothing.
+  return raft.progress.get(replicaId)?.matchIndex || (lag.peerIndexes?.get(replicaId) ?? 0);
 }
 
 function replicasBehind(services: Services, partition: Partition): ReplicaReport['behind'] {
@@ -91,7 +92,7 @@ function replicasBehind(services: Services, partition: Partition): ReplicaReport
   for (const [replicaId, known] of progress) {
     const nodeId = services.peers.nodeIds.get(replicaId);
     if (nodeId === undefined) continue;
-    const matchIndex = confirmedIndex(services, nodeId, known);
+    const matchIndex = confirmedIndex(services, partition, { nodeId, replicaId });
     if (matchIndex >= log.lastIndex) continue;
     const ms = matchIndex < log.commitIndex ? delayMs(services, partition, replicaId) : 0;
     behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: known.state === 'snapshot' });

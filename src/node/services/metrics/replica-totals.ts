@@ -4,7 +4,6 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Partition } from '../../replica/index.ts';
 import { hasReplica, isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
-import { lagOf } from '../diagnosis/facts.ts';
 import { confirmedIndex } from '../diagnosis/replica-report.ts';
 import type { Services } from '../state/context.ts';
 
@@ -16,8 +15,6 @@ export interface ReplicaTotals {
   readonly logEntries: Map<string, number>;
   /** The most committed entries that a peer lacks in one partition that this node leads. */
   readonly lagEntries: Map<NodeId, number>;
-  /** The peers whose lag is not known in one of those partitions. */
-  readonly unmeasured: Set<NodeId>;
   sleepingCount: number;
   pendingEntries: number;
   unappliedEntries: number;
@@ -28,7 +25,6 @@ export function replicaTotals(services: Services): ReplicaTotals {
     byState: { leader: 0, follower: 0, leaderless: 0, stopped: 0 },
     logEntries: new Map(),
     lagEntries: new Map(),
-    unmeasured: new Set(),
     sleepingCount: 0,
     pendingEntries: 0,
     unappliedEntries: 0,
@@ -51,12 +47,11 @@ function addReplica(services: Services, partition: Partition, totals: ReplicaTot
   totals.unappliedEntries += Math.max(0, log.commitIndex - partition.applying.lastApplied);
   logEntries.set(reason, (logEntries.get(reason) ?? 0) + log.lastIndex - log.compactedIndex);
   if (state !== 'leader') return;
-  for (const [replicaId, known] of progress) {
+  for (const replicaId of progress.keys()) {
     const peer = services.peers.nodeIds.get(replicaId);
     if (peer === undefined) continue;
-    const lag = lagOf(log.commitIndex, confirmedIndex(services, peer, known));
-    if (lag === undefined) totals.unmeasured.add(peer);
-    else lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, lag));
+    const lag = log.commitIndex - confirmedIndex(services, partition, { nodeId: peer, replicaId });
+    lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, lag));
   }
 }
 

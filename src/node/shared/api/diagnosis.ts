@@ -127,11 +127,13 @@ export interface PartitionOverview
   readonly findingIndexes?: readonly number[] | undefined;
   /** The version of its service; absent if it runs none. */
   readonly machineVersion?: number | undefined;
-  /**
-   * How many committed entries the slowest replica lacks, and that replica's node. The number is
-   * NaN if the leader has not reported, or that node has confirmed nothing to the leader.
-   */
+  /** How many committed entries the slowest replica lacks at most, and that replica's node. */
   readonly lagEntries: number;
+  /**
+   * Present if the leader has not reported, or knows nothing of that replica. `lagEntries` may then
+   * be far too high.
+   */
+  readonly isLagUnknown?: true;
   readonly laggingNode: NodeId | undefined;
   readonly logEntries: number;
   readonly bytesSinceCheckpoint: number;
@@ -257,7 +259,7 @@ export interface ReplicaReport {
   /** On a leader: the replicas that have not stored its whole log. */
   readonly behind: readonly {
     readonly nodeId: NodeId;
-    /** 0 if the replica has confirmed nothing to this leader, whatever it has stored. */
+    /** As far as this leader knows; 0 if it knows nothing, whatever the replica has stored. */
     readonly matchIndex: LogIndex;
     /** How long committed entries take to reach the replica. */
     readonly delayMs: number;
