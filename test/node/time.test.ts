@@ -12,8 +12,11 @@ import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts'
 const hourMs = 3_600_000;
 const slowTicks = { tickMs: 200 };
 
-async function running(nodes = 3): Promise<NodeCluster> {
-  const cluster = nodeCluster({ nodes, settings: slowTicks });
+/** The timestamps of a service's partition follow a correction backwards too. */
+const asService = { stateMachine: defineMachine({ initial: () => ({}), commands: { idle() {} } }) };
+
+async function running(nodes = 3, settings = {}): Promise<NodeCluster> {
+  const cluster = nodeCluster({ nodes, settings: { ...slowTicks, ...settings } });
   await cluster.openAll();
   await cluster.makeLeader('a');
   return cluster;
@@ -141,8 +144,8 @@ test('the log follows when most clocks are set forward, and an open ticket keeps
   });
 });
 
-test('timestamps go back only when most clocks have been set back for a minute, and tickets still end', async () => {
-  await using cluster = await running();
+test('the timestamps of a service go back when most clocks have been set back for a minute, and tickets still end', async () => {
+  await using cluster = await running(3, asService);
   await openTicket(cluster, 70_000);
   for (const nodeId of 'abc') jump(cluster, nodeId, -hourMs);
   await cluster.run(55_000);
@@ -155,7 +158,7 @@ test('timestamps go back only when most clocks have been set back for a minute, 
 });
 
 test('a node without peers believes a jump of its clock after a minute, also across a restart', async () => {
-  await using cluster = await running(1);
+  await using cluster = await running(1, asService);
   const ticket = await openTicket(cluster, hourMs);
   jump(cluster, 'a', 8 * hourMs);
   await cluster.run(55_000);
@@ -199,4 +202,39 @@ test('timers go on in a partition without writes when the clock has been set bac
   const before = ringCount;
   await cluster.run(33_000);
   assert.ok(ringCount - before >= 3);
+});
+
+test('without timers, timestamps rise through a correction, new leaders, restarts and a split', async () => {
+  const stateMachine = defineMachine({ initial: () => new Map(), keyed: true, apply() {} });
+  await using cluster = await running(3, { stateMachine, tickMs: 500 });
+  let last = 0;
+  const checkRising = async (nodeId: string, partitionId = 1): Promise<void> => {
+    const handle = cluster.node(nodeId).partition(partitionId, stateMachine);
+    const { timestamp } = await cluster.drive(handle.replicateAll([0, 0], { retry: true }));
+    assert.ok(timestamp > last, `${last - timestamp} below the last one`);
+    last = timestamp;
+  };
+  for (const nodeId of 'abc') jump(cluster, nodeId, -hourMs);
+  await cluster.run(55_000);
+  await checkRising('a');
+  const drawn = cluster.node('b').timestamp();
+  await cluster.run(15_000);
+  assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'time-corrected'));
+  assert.ok(cluster.node('b').timestamp() > drawn);
+  await checkRising('a');
+  await cluster.makeLeader('c');
+  await checkRising('c');
+
+  await openTicket(cluster, 20_000);
+  await cluster.run(18_000);
+  assert.equal((await cluster.drive(cluster.node('a').tickets(1))).length, 1);
+  await cluster.run(5_000);
+  assert.deepEqual(await cluster.drive(cluster.node('a').tickets(1)), []);
+
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  for (const nodeId of 'abc') await cluster.crash(nodeId);
+  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => beginWith(cluster, id, -hourMs))));
+  await checkRising('b');
+  const { partitionId } = await cluster.drive(cluster.node('b').splitPartition(1));
+  await checkRising('b', partitionId);
 });

@@ -15,6 +15,7 @@ import {
   checkedOptions,
   checkOpen,
   nowMs,
+  risingTimestamp,
   type TimeMethods,
 } from '../shared/index.ts';
 
@@ -50,8 +51,8 @@ export function timeMethods(peers: Peers): TimeMethods {
  */
 function draw(peers: Peers): Timestamp {
   checkOpen(peers);
-  const { hybrid, steady } = peers.time;
-  const timestamp = hybrid.now();
+  const { steady } = peers.time;
+  const timestamp = risingTimestamp(peers.time);
   if (timestampCounter(timestamp) < timestampsPerMs / 2) return timestamp;
   for (let count = 0; count < readingsMax; count++)
     if (steady.wallMs() > timestampWallMs(timestamp)) break;

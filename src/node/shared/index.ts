@@ -266,6 +266,7 @@ export {
 } from './telemetry/probes.ts';
 export { noteMarkStored, storedTime, writeMark } from './time/marks.ts';
 export { ageMs, type Moment, momentOf } from './time/moments.ts';
+export { noteTimestamps, risingTimestamp } from './time/rising.ts';
 export {
   confirmStart,
   disputeStart,

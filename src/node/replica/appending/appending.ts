@@ -16,6 +16,7 @@ import {
   mayStamp,
   OutgoingPayload,
   placeholderPayload,
+  risingTimestamp,
   systemTypes,
 } from '../../shared/index.ts';
 import { awaitsVersion } from '../agenda/own-version.ts';
@@ -182,7 +183,13 @@ function append(
   if (systemType === systemTypes.range) return proposeStep(replicas, partition, payloads);
   if (systemType === systemTypes.membership)
     return proposeMembershipChange(replicas, partition, payloads);
-  let timestamp = replicas.time.hybrid.now(payloads.length);
+  const { time } = replicas;
+  // Timers, schedules and keys that expire need the corrected time. Their machines keep a time of
+  // their own, which does not go back.
+  const agenda = partition.versioning?.agenda;
+  const needsTime = systemType === systemTypes.service || (agenda !== undefined && !agenda.isPlain);
+  const count = payloads.length;
+  let timestamp = needsTime ? time.hybrid.now(count) : risingTimestamp(time, count);
   for (const payload of payloads) payload.timestamp = timestamp++;
   return propose(partition.raft, layOutStaged(payloads));
 }

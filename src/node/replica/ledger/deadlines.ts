@@ -29,6 +29,7 @@ export function isOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): b
   const { atMs, stepCount } = sightingOf(replicas, ticket);
   const ageInLives =
     ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
-  if (stepCount !== replicas.time.stepCount) return ageInLives >= 1;
+  // A ticket from the future has a timestamp that has not gone back with the time.
+  if (stepCount !== replicas.time.stepCount || ticket.timestamp > now) return ageInLives >= 1;
   return ticket.deadline <= now || ageInLives >= ageMargin;
 }

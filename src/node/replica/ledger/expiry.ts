@@ -65,7 +65,8 @@ function dueRequests(
   const now = replicas.time.hybrid.now();
   const open = [...ledger.open.values()];
   const overdue = new Set(open.filter((ticket) => isOverdue(replicas, ticket, now)));
-  const passed = open.filter(({ deadline }) => deadline <= now);
+  const stamp = Math.max(now, replicas.time.highest);
+  const passed = open.filter(({ deadline }) => deadline <= stamp);
   const hasAged =
     expiry.throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
   const isHarmless = passed.every((ticket) => overdue.has(ticket));

@@ -6,7 +6,7 @@ import type { PartitionId, PartitionWrite } from '../../../ports/wal.ts';
 import type { StorageAppend } from '../../../raft/ready.ts';
 import type { HardState } from '../../../raft/types.ts';
 import { payloadBytesOf } from '../../../raft/types.ts';
-import { descriptorOf, storedName } from '../../shared/index.ts';
+import { descriptorOf, noteTimestamps, storedName } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
@@ -47,6 +47,7 @@ export function enqueueAppend(
   const { hardState, snapshot, entries, responses } = request;
   // Cached pages may contain entries of a superseded term from here on.
   if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
+  noteTimestamps(replicas.time, entries);
   const wasLazy = partition.storage.lazyHardState !== undefined;
   const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
   if (promise !== hardState && !wasLazy) replicas.writer.lazy.add(partition);

@@ -41,6 +41,8 @@ export const metaKeys = {
   clockFloor: 'clock-floor',
   /** Where the timestamps of the next start begin; present only while that is below the mark. */
   clockSetBack: 'clock-set-back',
+  /** The highest timestamp of an entry; written only while it is ahead (`time/rising.ts`). */
+  clockHighest: 'clock-highest',
   /** The longest promise for a lease in ms; absent until one is asked for (`reads/promises.ts`). */
   promiseMs: 'lease-promise-ms',
 } as const;

@@ -23,11 +23,14 @@ export interface StoredTime {
   readonly floor: Timestamp;
   /** The last mark, if it is above `floor`. */
   readonly leadingMark: Timestamp | undefined;
+  /** The highest timestamp of an entry, as of the last write at which that was ahead of the time. */
+  readonly highest: Timestamp;
 }
 
 interface Marking {
   readonly clock: Clock;
   readonly hybrid: HybridClock;
+  readonly highest: Timestamp;
   leadingMark: LeadingMark | undefined;
   hasSecondTime: boolean;
   readonly start: { readonly floor: Timestamp; readonly use: string } | undefined;
@@ -48,9 +51,10 @@ export function storedTime(
 ): StoredTime {
   const mark = decodeNumber(meta.get(metaKeys.clockFloor));
   const setBack = meta.get(metaKeys.clockSetBack);
+  const highest = decodeNumber(meta.get(metaKeys.clockHighest));
   // Snapshots may be from before the timestamps were set back.
-  if (setBack !== undefined) return { floor: decodeNumber(setBack), leadingMark: mark };
-  return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined };
+  if (setBack !== undefined) return { floor: decodeNumber(setBack), leadingMark: mark, highest };
+  return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined, highest };
 }
 
 export function startingMark(clock: Clock, { leadingMark }: StoredTime): LeadingMark | undefined {
@@ -63,6 +67,7 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   const now = time.hybrid.now();
   const mark = Math.max(now, nextLeadingMark(time));
   meta.set(metaKeys.clockFloor, encodeNumber(mark));
+  if (time.highest > now) meta.set(metaKeys.clockHighest, encodeNumber(time.highest));
   if (mark === now) time.leadingMark = undefined;
   const { start } = time;
   const floor = start === undefined || start.use === 'stamped' ? now : Math.min(start.floor, now);

@@ -17,6 +17,8 @@ export interface Timekeeping {
   readonly clock: Clock;
   readonly steady: SteadyClock;
   readonly hybrid: NodeHybridClock;
+  /** The highest timestamp of any entry that this node knows, or that it has drawn (`rising.ts`). */
+  highest: Timestamp;
   /** Present while the marks of the store are ahead of the timestamps. */
   leadingMark: LeadingMark | undefined;
   /** Whether the store may have a timestamp beside its mark. */
@@ -64,6 +66,7 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
     clock,
     steady,
     hybrid: hybridClock({ clock: steady, driftMsMax, floor }),
+    highest: Math.max(floor, stored.highest),
     leadingMark: startingMark(clock, stored),
     hasSecondTime: stored.leadingMark !== undefined,
     start: {
