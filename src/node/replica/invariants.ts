@@ -4,6 +4,8 @@
 
 import { assert } from '../../base/assert.ts';
 import { isBorrowed, originalIndex } from '../shared/index.ts';
+import { checkLedgerInvariants } from './ledger/invariants.ts';
+import { isRestoring } from './state/apply.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 import type { Proposal } from './state/proposals.ts';
@@ -39,6 +41,9 @@ export function checkReplicaInvariants(replicas: Replicas, partition: Partition)
   checkApplier(replicas, partition);
   checkStorage(replicas, partition);
   checkProposals(replicas, partition);
+  // A restore empties the ledger before it has the new one.
+  if (partition.ledger !== undefined && !isRestoring(partition.applying))
+    checkLedgerInvariants(partition.ledger);
   const { holds, names } = partition.snapshots;
   for (const name of holds) assert(names.has(name), 'Invariant: a held snapshot is in the store');
 }

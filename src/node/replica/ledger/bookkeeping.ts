@@ -1,6 +1,7 @@
 // How entries, splits and merges change a ledger. Nothing here looks at a clock or an option, so
 // all replicas agree.
 
+import { assert } from '../../../base/assert.ts';
 import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -209,6 +210,7 @@ function forget(ledger: Ledger, receipt: Receipt): void {
   tableOf(ledger, receipt).delete(nameOf(receipt));
   if (receipt.id !== undefined) countSession(ledger, receipt.id.session, -1);
   ledger.resultBytes -= resultBytesOf(receipt);
+  assert(ledger.resultBytes >= 0, 'Invariant: only counted results are forgotten');
   ledger.forgottenStamp = Math.max(ledger.forgottenStamp, receipt.id?.stamp ?? 0);
 }
 
@@ -249,7 +251,7 @@ function nameOf({ id, ticket = '' }: Receipt): string {
 /** What a result costs besides its content. */
 const resultOverheadBytes = 16;
 
-function resultBytesOf(receipt: Receipt | undefined): number {
+export function resultBytesOf(receipt: Receipt | undefined): number {
   let bytes = 0;
   for (const { length } of receipt?.results ?? []) bytes += resultOverheadBytes + length;
   return bytes;

@@ -2,6 +2,7 @@
 // It judges by the applied ledger, so a request waits while the log may hold an entry about the
 // same session or ticket that is not applied yet.
 
+import { assert } from '../../../base/assert.ts';
 import { checkUpgraded } from '../../peers/index.ts';
 import type { Expiry, LedgerEntry, LedgerRequest, WriteId } from '../../shared/index.ts';
 import { bytesOfCommands, noCommands } from '../../shared/index.ts';
@@ -119,7 +120,14 @@ function checkTicketRoom(partition: Partition, addedBytes: number): void {
 
 /** Notes that the leader appends this entry. */
 export function claim(ledger: Ledger, entry: LedgerEntry): void {
-  if (isChange(entry)) ledger.claimed.add(subjectOf(entry));
+  if (isChange(entry)) {
+    const subject = subjectOf(entry);
+    assert(
+      !ledger.claimed.has(subject),
+      'Invariant: one entry at a time changes a session or ticket',
+    );
+    ledger.claimed.add(subject);
+  }
   if (entry.kind === 'prepare') ledger.opening.set(entry.id.session, bytesOfCommands(entry));
   if ('id' in entry && !ledger.writes.has(entry.id.session)) {
     ledger.arriving.add(entry.id.session);

@@ -2,6 +2,7 @@
 // last write of every session (dissertation 6.3) and the tickets. A partition gets one when it
 // first needs it.
 
+import { assert } from '../../../base/assert.ts';
 import { clientKeyPrefix } from '../../../base/client-keys.ts';
 import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -177,6 +178,7 @@ export function ownerOf(session: string): string {
 export function countSession({ sessionCounts }: Ledger, session: string, change: 1 | -1): void {
   const owner = ownerOf(session);
   const count = (sessionCounts.get(owner) ?? 0) + change;
+  assert(count >= 0, 'Invariant: only counted sessions end');
   if (count === 0) sessionCounts.delete(owner);
   else sessionCounts.set(owner, count);
 }
