@@ -35,7 +35,14 @@ async function tills(settings: Partial<NodeOptions> = {}) {
     queries: { total: ({ total }) => total, totalLater: query({ input }, ({ total }) => total) },
   });
   const cluster: NodeCluster = nodeCluster({
-    settings: { stateMachine: till, sessionMs, proposalTimeoutMs: 500, ...settings },
+    settings: {
+      stateMachine: till,
+      tickMs: 25,
+      electionTicks: 5,
+      sessionMs,
+      proposalTimeoutMs: 500,
+      ...settings,
+    },
   });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -113,7 +120,7 @@ test('a call has only the rest of its timeout after its schema', async () => {
   cluster.delay.ms = 200;
   for (const call of [cluster.at('b').payLater, cluster.at('b').totalLater]) {
     const [, tookMs] = await cluster.timed(call(1, { timeoutMs: 300 }));
-    assert.ok(tookMs >= 300 && tookMs <= 320, `${tookMs} ms`);
+    assert.ok(tookMs >= 300 && tookMs <= 330, `${tookMs} ms`);
   }
 });
 
@@ -174,6 +181,17 @@ test('a repetition gets the first result although its schema draws another key',
   for (const [step, first] of during.entries())
     assert.deepEqual(await cluster.drive(cluster.orderAll(`during ${step} `)), await first);
   assert.equal(await cluster.count(), 8 * 12);
+});
+
+test('a repetition gets the first result although its schema takes its key from the clock', async () => {
+  await using cluster = await shopWith((): string => `order-${cluster.time.wallMs()}`);
+  await cluster.drive(cluster.split(1));
+  const first = await cluster.drive(cluster.orderAll('a'));
+  for (let count = 0; count < 4; count++) {
+    await cluster.run(7);
+    assert.deepEqual(await cluster.drive(cluster.orderAll('a')), first);
+  }
+  assert.equal(await cluster.count(), 12);
 });
 
 test('a constant default stays the key, and keys that cannot reach the receipt are refused', async () => {

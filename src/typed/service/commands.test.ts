@@ -212,7 +212,10 @@ test('a part of the command passes, and so does a copy of it with fewer fields',
     { issues: [{ message: 'own' }] },
   ]) {
     const command = { job: 7, runs: [{ result: { ...result, sentBy: 'probe' } }] };
-    assert.ok(passes(() => result, command), JSON.stringify(result));
+    assert.ok(
+      passes(() => result, command),
+      JSON.stringify(result),
+    );
     assert.ok(passes(() => result, { ...result, sentBy: 'probe', at: 3 }));
     assert.throws(() => passes(() => result, { job: 7, runs: [{ result: { success: true } }] }));
   }
@@ -220,6 +223,7 @@ test('a part of the command passes, and so does a copy of it with fewer fields',
   assert.ok(passes(() => ({ ok: false }), { ok: 'false', more: 1 }));
   const cyclic = { result: { success: false }, all: new Map() };
   cyclic.all.set('self', cyclic);
-  const safeParse = (command: unknown) => v.safeParse(v.object({ job: v.number('wrong') }), command);
+  const safeParse = (command: unknown) =>
+    v.safeParse(v.object({ job: v.number('wrong') }), command);
   assert.throws(() => passes(safeParse, cyclic), /job/);
 });

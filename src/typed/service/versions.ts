@@ -33,7 +33,10 @@ export function versionsOf(definition: AnyDefinition): Versions {
     isPlain,
     commands: new Map(Object.entries(commands ?? {})),
     queries: new Map(
-      Object.entries(queries ?? {}).map(([name, each]) => [name, isPlain ? plainQuery(each) : each]),
+      Object.entries(queries ?? {}).map(([name, each]) => [
+        name,
+        isPlain ? plainQuery(each) : each,
+      ]),
     ),
   };
   const earlier =

@@ -16,8 +16,10 @@ export interface Draw {
 
 /** A key counts as fixed if this many further runs of the schema give the same hash. */
 const confirmationCount = 2;
+/** The pause after a run that has given the same hash again, so that a key from the clock changes. */
+const pauseMs = 2;
 /** In multiples of the draws that are needed on average. Random keys miss once in 10^10 calls. */
-export const patienceFactor = 24;
+const patienceFactor = 24;
 const drawsMax = 65_536;
 
 /** Whether the caller's own data has the key, so that every repetition has it too. */
@@ -37,12 +39,13 @@ export function isGivenKey(operation: Operation, given: unknown, key: string): b
 export async function drawnForRepetition(
   keys: MachineKeys,
   { idempotencyKey, first }: { readonly idempotencyKey: string; readonly first: Draw },
-  drawAgain: () => Promise<Draw>,
+  drawAgain: (afterMs: number) => Promise<Draw>,
 ): Promise<Draw & { readonly ifRangeVersion?: number }> {
   const homeHash = keys.hashOf(idempotencyKey);
   const firstHash = keys.hashOf(first.key);
   let isFixed = true;
-  for (let count = 0, draw = first; ; count++, draw = await drawAgain()) {
+  let lastHash: number | undefined;
+  for (let count = 0, draw = first; ; count++) {
     const home = keys.ranges().find((range) => holds(range, homeHash)) as MachineRange;
     const hash = keys.hashOf(draw.key);
     if (holds(home, hash)) return { ...draw, ifRangeVersion: home.rangeVersion };
@@ -53,6 +56,8 @@ export async function drawnForRepetition(
         'idempotencyKey',
         'the schema gives this input a new key at every call, so a repetition could reach another partition and take effect twice; nothing was written. Put the key into the input',
       );
+    draw = await drawAgain(hash === lastHash ? pauseMs : 0);
+    lastHash = hash;
   }
 }
 

@@ -166,7 +166,8 @@ async function writeDrawn(
   const { access, operation } = method;
   const { given } = first;
   const time = new CallTime(access.owner.timing, withRetry(first.options));
-  const drawAgain = async (): Promise<Draw> => {
+  const drawAgain = async (afterMs: number): Promise<Draw> => {
+    if (afterMs > 0) await time.untilParsed(sleep(access.owner.timing.clock, afterMs));
     const { value: input } = await inTime(time, parsedInput(operation, given));
     return { input, key: valid(keyOf, operation, input) };
   };
@@ -402,7 +403,8 @@ async function callAt(
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
       inputs.push(value);
     } catch (cause) {
-      if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED')) throw cause;
+      if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED'))
+        throw cause;
       return { cause };
     }
   }
@@ -453,7 +455,7 @@ function inTime<Value>(
   time: CallTime<WaitOptions>,
   parsing: Value | Promise<Value>,
 ): Value | Promise<Value> {
-  return isThenable(parsing) ? time.untilParsed(parsing as Promise<Value>) : parsing;
+  return isThenable(parsing) ? time.untilParsed(parsing) : parsing;
 }
 
 /** @throws INVALID_ARGUMENT */

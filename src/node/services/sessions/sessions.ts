@@ -96,7 +96,8 @@ export function firstStamp({ replicas, time }: Services, { partitionId, write }:
   const ageMs = write.once?.ageMs ?? 0;
   // Stamps from a wrong clock may have raised `forgottenStamp` above the time. But for an old call,
   // the end of its own key may have done that.
-  const ledger = ageMs < graceMs(replicas) ? replicas.partitions.get(partitionId)?.ledger : undefined;
+  const ledger =
+    ageMs < graceMs(replicas) ? replicas.partitions.get(partitionId)?.ledger : undefined;
   const stamp = time.hybrid.now() - Math.ceil(ageMs * timestampsPerMs);
   return Math.max((ledger?.forgottenStamp ?? 0) + 1, stamp);
 }
