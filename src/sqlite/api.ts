@@ -25,9 +25,10 @@ export type SqlParameters =
 /** A row by the names of its columns. */
 export type SqlRow = Record<string, SqlValue>;
 
-/** What a statement has changed. `lastInsertRowid` is 0 until the command has inserted a row. */
+/** What a statement has changed. */
 export interface SqlChanges {
   readonly changes: number;
+  /** 0 until the command has inserted a row. A rowid that is no safe integer is a `bigint`. */
   readonly lastInsertRowid: number;
 }
 

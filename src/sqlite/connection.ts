@@ -58,13 +58,23 @@ export class Connection {
     replaceFunctions(this.raw, () => this.scope?.sources ?? { timeMs: 0 });
   }
 
-  /** A statement of the library. */
+  /** A statement of the library, which is kept. */
   own(sql: string): StatementSync {
     let statement = this.#own.get(sql);
     if (statement === undefined) {
-      statement = this.raw.prepare(sql);
+      statement = /^(?:SELECT|PRAGMA)\b/.test(sql) ? this.raw.prepare(sql) : this.action(sql);
       this.#own.set(sql, statement);
     }
+    return statement;
+  }
+
+  /**
+   * A statement of the library without rows. Every `run` reports the connection's last rowid, for
+   * which some versions of Node.js throw if it does not fit into a number.
+   */
+  action(sql: string): StatementSync {
+    const statement = this.raw.prepare(sql);
+    statement.setReadBigInts(true);
     return statement;
   }
 

@@ -15,6 +15,8 @@ type Method = 'run' | 'get' | 'all';
 type Given = readonly unknown[];
 
 const usualReading: Reading = { readsBigInts: false, returnsArrays: false };
+/** Otherwise Node.js rounds a large rowid or throws, depending on its version. */
+const exactReading: Reading = { readsBigInts: true, returnsArrays: false };
 
 /** @param current the connection on which the application's code runs, if it does */
 export function databaseOf(current: () => Connection | undefined): Database {
@@ -30,12 +32,13 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const connection = active();
     return connection.attempt(sql, () => {
       const prepared = connection.prepared(sql, connection.scope.role);
-      const statement = reader(prepared, reading);
       const values = given.map(bound);
       if (method === 'run') {
-        const { changes, lastInsertRowid } = statement.run(...values);
-        return { changes, lastInsertRowid };
+        const { changes, lastInsertRowid } = reader(prepared, exactReading).run(...values);
+        if (reading.readsBigInts) return { changes, lastInsertRowid };
+        return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
       }
+      const statement = reader(prepared, reading);
       if (method === 'all') return statement.all(...values).map(plain);
       // A write that has given its first row may still violate a foreign key.
       const row =
@@ -119,6 +122,11 @@ function reader(prepared: Prepared, { readsBigInts, returnsArrays }: Reading): S
   prepared.readsBigInts = readsBigInts;
   prepared.returnsArrays = returnsArrays;
   return statement;
+}
+
+function narrowed(integer: number | bigint): number | bigint {
+  const number = Number(integer);
+  return Number.isSafeInteger(number) ? number : integer;
 }
 
 function plain(row: object): object {

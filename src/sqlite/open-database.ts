@@ -166,7 +166,7 @@ export function writePart(database: OpenDatabase, range: KeyRange): Promise<void
     const part = splitHeader(header, { range, isRest: false });
     Object.assign(own.summary, { index, forgottenIndex: index, header: part, sums });
     for (const { sql } of definitions) connection.raw.exec(sql as string);
-    connection.raw.prepare('ATTACH ? AS source').run(files.path);
+    connection.action('ATTACH ? AS source').run(files.path);
     const tables = tablesOf(versions, own.summary);
     await withoutTriggers(connection, () => copyRows({ connection, tables, range, giveWay }));
     own.recount();
@@ -196,7 +196,7 @@ export async function changeRange(database: OpenDatabase, change: RangeChange): 
   if (summary.header.version < header.version)
     switchVersion(database, header.version, sourcesFor(database, header, sourceIndex));
   unwatch(connection, summary);
-  if (source !== undefined) connection.raw.prepare('ATTACH ? AS source').run(files.scratchPath);
+  if (source !== undefined) connection.action('ATTACH ? AS source').run(files.scratchPath);
   await withoutTriggers(connection, async () => {
     await deleteRows({ connection, tables: tablesOf(versions, summary), range, giveWay });
     if (source === undefined) return;

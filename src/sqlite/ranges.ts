@@ -59,14 +59,14 @@ async function forRows(
     );
     rows.setReadBigInts(true);
     rows.setReturnArrays(true);
-    const action = connection.raw.prepare(
+    const action = connection.action(
       `${actionOf(table)} WHERE ${identity.map(equalsExactValue).join(' AND ')}`,
     );
     for (const row of rowsOf(rows)) {
       const [text, ...values] = row as unknown as [string, ...SQLInputValue[]];
       if (range.has(JSON.parse(text) as string)) {
         const bound = Object.fromEntries(values.map((value, at) => [`:v${at}`, value]));
-        if (action.run(bound).changes !== 1)
+        if (action.run(bound).changes !== 1n)
           throw new Error(`a row of "${name}" was not found by its primary key`);
       }
       if (++count % rowsPerTurn === 0) await giveWay();
