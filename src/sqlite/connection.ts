@@ -1,12 +1,19 @@
 // One connection to a partition's database. It knows whose code is running, keeps the prepared
-// statements, and tells the errors that every replica gets from those of this node's disk.
+// statements, and fails for good at an error that other replicas may not get.
 
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from 'node:sqlite';
 import { FreeKommanderError } from '../base/errors.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { replaceFunctions, type SqlSources } from './functions.ts';
+import {
+  areVirtualTablesSound,
+  corruptCode,
+  corruptVirtualTableCode,
+  sharedCodeOf,
+} from './result-codes.ts';
 import { checkAllowed, type Role, type SqlStatement, shownSql, statementsOf } from './sql.ts';
+import { temporaryDirectoryOf, useTemporaryDirectory } from './temporary-files.ts';
 
 /** One run of a command, query or migration. */
 export interface Scope {
@@ -19,6 +26,8 @@ export interface Scope {
 export interface Prepared {
   readonly statement: StatementSync;
   readonly effect: SqlStatement['effect'];
+  /** Whether it may set the counter of an AUTOINCREMENT. */
+  readonly setsSequence: boolean;
   /** How `statement` is set to read at present. */
   readsBigInts: boolean;
   returnsArrays: boolean;
@@ -26,16 +35,6 @@ export interface Prepared {
 
 /** The application's statements that are kept for each role. */
 export const preparedCountMax = 256;
-
-/** The primary result codes that depend only on the statement and the data. */
-const sharedCodes: ReadonlyMap<number, string> = new Map([
-  [1, 'SQLITE_ERROR'],
-  [6, 'SQLITE_LOCKED'],
-  [18, 'SQLITE_TOOBIG'],
-  [19, 'SQLITE_CONSTRAINT'],
-  [20, 'SQLITE_MISMATCH'],
-  [25, 'SQLITE_RANGE'],
-]);
 
 export class Connection {
   readonly path: string;
@@ -45,6 +44,9 @@ export class Connection {
   failure: Error | undefined;
   /** By table, the sum of the hashes of all changes (`digest.ts`). A rollback restores it. */
   sums: number[] = [];
+  readonly #temporaryDirectory: string | undefined;
+  /** Whether the virtual tables were found sound since the connection was opened. */
+  #wereIndexesChecked = false;
   readonly #own = new Map<string, StatementSync>();
   readonly #prepared: Record<Role, Map<string, Prepared>> = {
     query: new Map(),
@@ -55,6 +57,7 @@ export class Connection {
   constructor(path: string) {
     this.path = path;
     this.raw = new (loadSqlite().DatabaseSync)(path);
+    this.#temporaryDirectory = temporaryDirectoryOf(path);
     replaceFunctions(this.raw, () => this.scope?.sources ?? { timeMs: 0 });
   }
 
@@ -84,9 +87,11 @@ export class Connection {
     if (first === undefined || second !== undefined)
       throw new TypeError(`give exactly one statement, or use exec(): ${shownSql(sql)}`);
     checkAllowed(first, role);
-    const { effect } = first;
+    const { effect, tokens } = first;
     const statement = this.raw.prepare(effect === 'none' ? 'SELECT 1 WHERE 0' : first.sql);
-    return { statement, effect, readsBigInts: false, returnsArrays: false };
+    const setsSequence =
+      effect === 'write' && tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence');
+    return { statement, effect, setsSequence, readsBigInts: false, returnsArrays: false };
   }
 
   /** As `fresh`, from the cache if it is there. The oldest statement makes room. */
@@ -110,6 +115,7 @@ export class Connection {
   /** Runs the application's code. @throws the failure, even if that code has caught it */
   within<Result>(scope: Scope, run: () => Result): Result {
     this.check();
+    useTemporaryDirectory(this.#temporaryDirectory);
     const outer = this.scope;
     this.scope = scope;
     try {
@@ -139,6 +145,7 @@ export class Connection {
   /** Runs a statement of the library that fails only if the disk does. @throws APPLY_FAILED */
   step(sql: string): void {
     this.check();
+    useTemporaryDirectory(this.#temporaryDirectory);
     try {
       this.own(sql).run();
     } catch (error) {
@@ -154,13 +161,27 @@ export class Connection {
     } catch (error) {
       const errcode = sqliteCodeOf(error);
       if (errcode === undefined) throw error;
-      const code = sharedCodes.get(errcode & 0xff);
+      if (this.#isIndexOutOfStep(errcode, sql)) throw indexOutOfStep(sql);
+      const code = sharedCodeOf(errcode);
       if (code === undefined) throw this.fail(error);
       const isBug = code === 'SQLITE_ERROR' || code === 'SQLITE_RANGE';
       const message = reasonOf(error);
       const shared = isBug ? new TypeError(`${message}: ${shownSql(sql)}`) : new Error(message);
       throw Object.assign(shared, { code, errcode });
     }
+  }
+
+  /**
+   * The error of a query is no part of the state, so queries share one check. A search that is
+   * ordered by `rank` loses the extended code.
+   */
+  #isIndexOutOfStep(errcode: number, sql: string): boolean {
+    const isQuery = this.scope?.role === 'query';
+    const isRanked = isQuery && errcode === corruptCode && /\brank\b/i.test(sql);
+    if (errcode !== corruptVirtualTableCode && !isRanked) return false;
+    if (!isQuery || !this.#wereIndexesChecked)
+      this.#wereIndexesChecked = areVirtualTablesSound(this.raw);
+    return this.#wereIndexesChecked;
   }
 
   /** Ends all use of the connection. @returns the first failure */
@@ -195,6 +216,13 @@ export function* rowsOf(
 ): Generator<Record<string, SQLOutputValue>, StatementSync> {
   yield* statement.iterate(...values);
   return statement;
+}
+
+function indexOutOfStep(sql: string): Error {
+  const error = new TypeError(
+    `a full-text index does not match its content; fill it anew with INSERT INTO name (name) VALUES ('rebuild'), and keep it in step: ${shownSql(sql)}`,
+  );
+  return Object.assign(error, { code: 'SQLITE_CORRUPT_VTAB', errcode: corruptVirtualTableCode });
 }
 
 export function closedError(): Error {

@@ -2,9 +2,11 @@
 // version of Node.js, and returns rows as plain objects.
 
 import type { SQLInputValue, StatementSync } from 'node:sqlite';
+import { inspect, types } from 'node:util';
+import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { statementsOf } from './sql.ts';
+import { lastRowid, statementsOf } from './sql.ts';
 
 interface Reading {
   readsBigInts: boolean;
@@ -32,18 +34,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const connection = active();
     return connection.attempt(sql, () => {
       const prepared = connection.prepared(sql, connection.scope.role);
-      const values = given.map(bound);
-      if (method === 'run') {
-        const { changes, lastInsertRowid } = reader(prepared, exactReading).run(...values);
-        if (reading.readsBigInts) return { changes, lastInsertRowid };
-        return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
-      }
-      const statement = reader(prepared, reading);
-      if (method === 'all') return statement.all(...values).map(plain);
-      // A write that has given its first row may still violate a foreign key.
-      const row =
-        prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
-      return row && plain(row);
+      const run = (): unknown => execute(prepared, method, given.map(bound), reading);
+      return prepared.setsSequence ? keepingSequences(connection, run) : run();
     }) as never;
   }
 
@@ -111,8 +103,54 @@ export function databaseOf(current: () => Connection | undefined): Database {
       active();
       for (const statement of statementsOf(sql)) call('run', statement.sql, []);
     },
-    transaction: <Result>(run: () => Result): Result => active().atomically(run),
+    transaction: <Result>(run: () => Result): Result => active().atomically(() => finished(run())),
   });
+}
+
+function execute(
+  prepared: Prepared,
+  method: Method,
+  values: readonly SQLInputValue[],
+  reading: Reading,
+): unknown {
+  if (method === 'run') {
+    const { changes, lastInsertRowid } = reader(prepared, exactReading).run(...values);
+    if (reading.readsBigInts) return { changes, lastInsertRowid };
+    return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
+  }
+  const statement = reader(prepared, reading);
+  if (method === 'all') return statement.all(...values).map(plain);
+  // A write that has given its first row may still violate a foreign key.
+  const row = prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
+  return row && plain(row);
+}
+
+/** After the last rowid, AUTOINCREMENT fails with the error of a full disk. */
+function keepingSequences(connection: Connection, run: () => unknown): unknown {
+  return connection.atomically(() => {
+    const result = run();
+    const sql = `SELECT name FROM sqlite_sequence WHERE CAST(seq AS INTEGER) = ${lastRowid}`;
+    const hasSequences = connection.own(
+      "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'",
+    );
+    const spent = hasSequences.get() && connection.own(sql).get();
+    if (spent === undefined) return result;
+    throw new Error(`the sequence of "${String(spent.name)}" must be below ${lastRowid}`);
+  });
+}
+
+/**
+ * An async function passes if it has run to its end without waiting. Only `inspect` shows the state
+ * of a promise at once.
+ */
+function finished<Result>(result: Result): Result {
+  if (!types.isPromise(result)) return result;
+  watch(result, () => {});
+  const shown = inspect(result, { depth: 0, customInspect: false });
+  if (!/^[^{]*\{\s*<(?:pending|rejected)>/.test(shown)) return result;
+  throw new TypeError(
+    'the function of a transaction cannot be async, because its command ends before an await does; remove async and await, and end each query of Drizzle with run(), get() or all()',
+  );
 }
 
 function reader(prepared: Prepared, { readsBigInts, returnsArrays }: Reading): StatementSync {

@@ -9,13 +9,10 @@ import { Hash } from '../typed/data/hash.ts';
 import { type Connection, rowsOf } from './connection.ts';
 import { keyedTables, type Summary } from './own-tables.ts';
 import { rowid, type Table } from './schema.ts';
-import { ownPrefix, quoted } from './sql.ts';
+import { lastRowid, ownPrefix, quoted } from './sql.ts';
 
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
-
-/** After this rowid, SQLite would choose rowids at random. */
-const lastRowid = 2n ** 63n - 1n;
 
 const changes = { insert: 1, update: 2, delete: 3 } as const;
 const hash = new Hash();

@@ -10,12 +10,14 @@ import { type Merge, mergedHeader, splitHeader } from '../typed/service/header.t
 import type { Sources } from '../typed/service/store.ts';
 import { migrateTimers } from '../typed/service/timer-migration.ts';
 import { type Versions, versionAt } from '../typed/service/versions.ts';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { Connection } from './connection.ts';
 import { noteSums, unwatch, watch } from './digest.ts';
 import type { Files } from './files.ts';
 import { keyedTables, OwnTables, type Summary } from './own-tables.ts';
-import { copyRows, deleteRows, withoutTriggers } from './ranges.ts';
-import { checkStored, migrate, schemaOf, type Table } from './schema.ts';
+import { copyRows, deleteRows, withoutRules } from './ranges.ts';
+import { fullCode } from './result-codes.ts';
+import { checkRows, checkStored, migrate, schemaOf, type Table } from './schema.ts';
 import { WriteAheadLog, walSettings } from './write-ahead-log.ts';
 
 /** What all databases of one replica have in common. */
@@ -110,6 +112,10 @@ export function switchVersion(database: OpenDatabase, to: number, sources: Sourc
   summary.header.version = to;
   watch(connection, tablesOf(versions, summary), summary);
   migrateTimers(versions, own.timers, { from, to });
+  if (from > 0) return;
+  // In a transaction that has changed the schema, undoing a part would end the command's iterators.
+  commit(database);
+  begin(database);
 }
 
 /** Migrates in a transaction that is then rolled back. @throws what the migration throws */
@@ -123,6 +129,13 @@ export function tryVersion(database: OpenDatabase, to: number): void {
     unwatch(connection, own.summary);
     const sources = sourcesFor(database, { version: to, timeMs });
     migrate(connection, versions, { from, to, sources });
+    checkRows(connection, versionAt(versions, to));
+  } catch (error) {
+    // The trial is undone, which gives back the room that it has lacked.
+    const cause = connection.failure?.cause;
+    if (sqliteCodeOf(cause) !== fullCode) throw error;
+    connection.failure = undefined;
+    throw cause;
   } finally {
     if (connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
     connection.raw.exec('PRAGMA foreign_keys = ON');
@@ -168,7 +181,7 @@ export function writePart(database: OpenDatabase, range: KeyRange): Promise<void
     for (const { sql } of definitions) connection.raw.exec(sql as string);
     connection.action('ATTACH ? AS source').run(files.path);
     const tables = tablesOf(versions, own.summary);
-    await withoutTriggers(connection, () => copyRows({ connection, tables, range, giveWay }));
+    await withoutRules(connection, () => copyRows({ connection, tables, range, giveWay }));
     own.recount();
   });
 }
@@ -197,7 +210,7 @@ export async function changeRange(database: OpenDatabase, change: RangeChange): 
     switchVersion(database, header.version, sourcesFor(database, header, sourceIndex));
   unwatch(connection, summary);
   if (source !== undefined) connection.action('ATTACH ? AS source').run(files.scratchPath);
-  await withoutTriggers(connection, async () => {
+  await withoutRules(connection, async () => {
     await deleteRows({ connection, tables: tablesOf(versions, summary), range, giveWay });
     if (source === undefined) return;
     own.postponeTimers('main', delaysMs[0]);

@@ -120,6 +120,12 @@ export class OwnTables {
     const last = results.at(-1);
     if (last === undefined) return;
     const bytes = encode(resultsCodec, results);
+    // These would be dropped at once, and might be more than SQLite takes in one row.
+    if (bytes.byteLength > resultLimits.bytesMax) {
+      connection.own('DELETE FROM _kommander_results').run();
+      Object.assign(summary, { resultBytes: 0, forgottenIndex: last.index });
+      return;
+    }
     connection.own('INSERT INTO _kommander_results VALUES (?, ?)').run(last.index, bytes);
     summary.resultBytes += bytes.byteLength;
     const oldest = connection.own(

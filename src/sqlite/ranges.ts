@@ -16,6 +16,7 @@ export interface Move {
 }
 
 const rowsPerTurn = 512;
+const rowidNames = [rowid, 'rowid', 'oid'];
 
 /** Deletes the rows in the range. */
 export function deleteRows(move: Move): Promise<void> {
@@ -30,16 +31,18 @@ export function copyRows(move: Move): Promise<void> {
   });
 }
 
-/** Runs `work` without the application's triggers: a row that moves is neither new nor gone. */
-export async function withoutTriggers(
-  { raw }: Connection,
-  work: () => Promise<void>,
-): Promise<void> {
+/**
+ * Runs `work` without the application's triggers and CHECK constraints: a row that moves is neither
+ * new nor gone, and a constraint on the date may no longer hold.
+ */
+export async function withoutRules({ raw }: Connection, work: () => Promise<void>): Promise<void> {
   const triggers = raw
     .prepare("SELECT name, sql FROM main.sqlite_schema WHERE type = 'trigger' ORDER BY rowid")
     .all();
   for (const { name } of triggers) raw.exec(`DROP TRIGGER main.${quoted(name as string)}`);
+  raw.exec('PRAGMA ignore_check_constraints = ON');
   await work();
+  raw.exec('PRAGMA ignore_check_constraints = OFF');
   for (const { sql } of triggers) raw.exec(sql as string);
 }
 
@@ -50,7 +53,8 @@ async function forRows(
 ): Promise<void> {
   let count = 0;
   for (const table of tables) {
-    const { name, key, identity, order } = table;
+    const { name, key, collations = [] } = table;
+    const { identity, order } = addressOf(table);
     if (key === undefined) throw new Error(`the table "${name}" has no key in this version`);
     // As JSON, a text keeps its NUL characters in every version of Node.js.
     const rows = connection.raw.prepare(
@@ -59,9 +63,8 @@ async function forRows(
     );
     rows.setReadBigInts(true);
     rows.setReturnArrays(true);
-    const action = connection.action(
-      `${actionOf(table)} WHERE ${identity.map(equalsExactValue).join(' AND ')}`,
-    );
+    const conditions = identity.map((column, at) => equalsExactValue(column, at, collations[at]));
+    const action = connection.action(`${actionOf(table)} WHERE ${conditions.join(' AND ')}`);
     for (const row of rowsOf(rows)) {
       const [text, ...values] = row as unknown as [string, ...SQLInputValue[]];
       if (range.has(JSON.parse(text) as string)) {
@@ -74,19 +77,27 @@ async function forRows(
   }
 }
 
+/** A column of the application hides the name of the rowid that it has. */
+function addressOf(table: Table): Pick<Table, 'identity' | 'order'> {
+  if (table.identity[0] !== rowid) return table;
+  const taken = table.columns.map((column) => column.toLowerCase());
+  const name = rowidNames.find((each) => !taken.includes(quoted(each))) ?? rowid;
+  return { identity: [name], order: name };
+}
+
 /**
  * A text or a blob passes through JavaScript in hexadecimal, after the first letter of its type.
  * Otherwise a text could lose what follows a NUL or is not UTF-8, and an empty blob become NULL.
  */
 function exactValue(column: string): string {
-  if (column === rowid) return column;
+  if (rowidNames.includes(column)) return column;
   const type = `typeof(${column})`;
   return `iif(${type} IN ('text', 'blob'), substr(${type}, 1, 1) || hex(${column}), ${column})`;
 }
 
-function equalsExactValue(column: string, at: number): string {
+function equalsExactValue(column: string, at: number, collation = 'BINARY'): string {
   const [value, bytes] = [`:v${at}`, `unhex(substr(:v${at}, 2))`];
-  if (column === rowid) return `${column} = ${value}`;
+  if (rowidNames.includes(column)) return `${column} = ${value}`;
   return `${column} = CASE substr(${value}, 1, 1)
-    WHEN 't' THEN CAST(${bytes} AS TEXT) WHEN 'b' THEN ${bytes} ELSE ${value} END`;
+    WHEN 't' THEN CAST(${bytes} AS TEXT) WHEN 'b' THEN ${bytes} ELSE ${value} END COLLATE ${collation}`;
 }

@@ -13,7 +13,7 @@ import {
 import type { Database, SqliteOptions } from './api.ts';
 import { Connection } from './connection.ts';
 import { databaseOf } from './database.ts';
-import { normalized, ownPrefix, quoted } from './sql.ts';
+import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */
 export interface Schema {
@@ -36,6 +36,8 @@ export interface Table {
   readonly columns: readonly string[];
   /** The columns that identify a row: the rowid, or else the primary key. */
   readonly identity: readonly string[];
+  /** Those of the primary key in `identity`, which may differ from the columns' own. */
+  readonly collations?: readonly string[];
   /** The terms of `ORDER BY` for the order in which the rows are stored. */
   readonly order: string;
   readonly key: string | undefined;
@@ -102,6 +104,25 @@ export function migrate(
     define(connection, version.definition.migrate ?? '', sources);
     const difference = differenceFrom(connection, version);
     if (difference !== undefined) throw new Error(`after migrate, the database ${difference}`);
+  }
+}
+
+/**
+ * Looks for rows that a migration may leave, and at which a later insert or split would fail.
+ * SQLite computes a new generated column only when a row is read or moved.
+ */
+export function checkRows(connection: Connection, version: Version): void {
+  for (const { name, identity, key } of schemaOf(version).tables) {
+    const from = `FROM ${quoted(name)}`;
+    const last = `SELECT 1 ${from} WHERE ${rowid} = ${lastRowid}`;
+    if (identity[0] === rowid && rows(connection, last).length > 0)
+      throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
+    if (key === undefined) continue;
+    const generated = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 2';
+    for (const column of rows<Named>(connection, generated, name)) {
+      const sql = `SELECT count(${quoted(column.name)}) ${from}`;
+      connection.attempt(sql, () => rows(connection, sql));
+    }
   }
 }
 
@@ -182,6 +203,7 @@ function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Tab
       name,
       columns: columnsOf(connection, name).map((column) => quoted(column.name)),
       identity: wr ? primary.map((part) => quoted(part.name)) : [rowid],
+      collations: wr ? primary.map((part) => quoted(part.coll)) : [],
       order: wr ? terms.join() : rowid,
       key: Object.hasOwn(keys, name) ? quoted(keys[name] as string) : undefined,
     };

@@ -21,6 +21,9 @@ export interface SqlStatement {
 /** The names of the library's own tables, triggers and functions begin with this. */
 export const ownPrefix = '_kommander';
 
+/** No row may have this rowid, because SQLite would choose the next ones at random. */
+export const lastRowid: bigint = 2n ** 63n - 1n;
+
 const tokenPattern =
   /([ \t\n\f\r]+|--[^\n]*|\/\*.*?(?:\*\/|$))|('[^']*(?:''[^']*)*')|("[^"]*(?:""[^"]*)*"|`[^`]*(?:``[^`]*)*`|\[[^\]]*\])|([:@]?[\w$\u0080-\uffff]+)|./gs;
 

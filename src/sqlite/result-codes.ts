@@ -1,0 +1,52 @@
+// Tells the errors of SQLite that follow from the statement and the data, which every replica gets,
+// from those of one node. Only the former may become the result of a command.
+
+import type { DatabaseSync } from 'node:sqlite';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { quoted } from './sql.ts';
+
+/**
+ * The primary codes that are shared with all their extended codes. The others belong to the node:
+ *
+ * - IOERR, FULL, CANTOPEN, READONLY, PERM, NOLFS, CORRUPT and NOTADB to its disk. AUTOINCREMENT
+ *   reports FULL too, but only after the last rowid, which no table may reach;
+ * - BUSY and PROTOCOL to other programs that use the file, and NOMEM to its memory;
+ * - INTERNAL, INTERRUPT, NOTFOUND, SCHEMA, MISUSE and AUTH to no statement that is allowed.
+ */
+const sharedCodes: ReadonlyMap<number, string> = new Map([
+  [1, 'SQLITE_ERROR'],
+  // A read goes on after `transaction` has undone a change of the schema, or of its R*Tree.
+  [4, 'SQLITE_ABORT'],
+  [6, 'SQLITE_LOCKED'],
+  [18, 'SQLITE_TOOBIG'],
+  [19, 'SQLITE_CONSTRAINT'],
+  [20, 'SQLITE_MISMATCH'],
+  [25, 'SQLITE_RANGE'],
+]);
+
+export const corruptCode = 11;
+export const fullCode = 13;
+export const corruptVirtualTableCode = 267;
+
+/** The name of a result code that depends only on the statement and the data. */
+export function sharedCodeOf(errcode: number): string | undefined {
+  return sharedCodes.get(errcode & 0xff);
+}
+
+/**
+ * FTS5 reports as corruption both an index that is damaged, and one that the application has not
+ * kept in step with its content. This check finds only the former. It reads all virtual tables.
+ */
+export function areVirtualTablesSound(database: DatabaseSync): boolean {
+  try {
+    const tables = database
+      .prepare("SELECT name FROM pragma_table_list WHERE type IN ('virtual', 'shadow')")
+      .all();
+    const isSound = (name: string): boolean =>
+      database.prepare(`PRAGMA quick_check(${quoted(name)})`).get()?.quick_check === 'ok';
+    return tables.length > 0 && tables.every(({ name }) => isSound(name as string));
+  } catch (error) {
+    if (sqliteCodeOf(error) === undefined) throw error;
+    return false;
+  }
+}

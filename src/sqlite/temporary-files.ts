@@ -1,0 +1,30 @@
+// SQLite keeps what undoes a large command, and what a large query sorts, in temporary files. They
+// go beside the database: the system's directory for them may be small or read-only, and in memory
+// they would grow with the state.
+
+import { dirname, resolve } from 'node:path';
+import process from 'node:process';
+import type { DatabaseSync } from 'node:sqlite';
+import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+
+/** The setting holds for the whole process, but a connection in a transaction cannot change it. */
+let setter: DatabaseSync | undefined;
+let present: string | undefined;
+
+/** The directory for the temporary files of a database, unless the operator has chosen one. */
+export function temporaryDirectoryOf(path: string): string | undefined {
+  return path === ':memory:' || process.env.SQLITE_TMPDIR ? undefined : dirname(resolve(path));
+}
+
+/** Called before each piece of work, because several nodes may share a process. */
+export function useTemporaryDirectory(directory: string | undefined): void {
+  if (directory === undefined || directory === present) return;
+  setter ??= new (loadSqlite().DatabaseSync)(':memory:');
+  try {
+    setter.exec(`PRAGMA temp_store_directory = '${directory.replaceAll("'", "''")}'`);
+    present = directory;
+  } catch (error) {
+    // The directory is not writable, which the next write reports. Reads may still work.
+    if (sqliteCodeOf(error) === undefined) throw error;
+  }
+}
