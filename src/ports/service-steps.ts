@@ -11,6 +11,8 @@ export interface Agenda {
   readonly isPlain: boolean;
   /** Whether the state's version can be split and merged; in version 0, whether every one can. */
   readonly canSplit: boolean;
+  /** Why this state must not be split although its version can be. It may still be merged. */
+  readonly splitObstacle?: string | undefined;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;

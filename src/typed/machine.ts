@@ -158,13 +158,14 @@ function stateMachineOf(
   };
 }
 
-function agendaOf({ versions, store: { header, timers } }: Replica): Agenda {
+function agendaOf({ versions, store: { header, timers, splitObstacle } }: Replica): Agenda {
   const dueMs = timers.first()?.dueMs;
   const { definition } = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
     canSplit: canSplit(definition),
+    ...(splitObstacle !== undefined && { splitObstacle }),
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
     isOnDemand: isOnDemand(versions, header.version),

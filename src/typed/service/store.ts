@@ -71,13 +71,15 @@ export interface ServiceStore {
   readonly journal: JournalTable;
   /** Whether `running` undoes the changes of a command that throws. */
   readonly isAtomic: boolean;
+  /** Why the state must not be split. */
+  readonly splitObstacle?: string | undefined;
   /** Applies one batch. `outcomeOf` throws only what must stop the replica. */
   applying(
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,
   ): unknown[] | Promise<unknown[]>;
   /** Runs the application's code for one command, during `applying`. */
-  running<Result>(sources: Sources, run: () => Result): Result;
+  running<Result>(context: CommandContext, run: () => Result): Result;
   /** Runs the application's code for one query. */
   reading<Result>(context: QueryContext, read: () => Result): Result;
   /**
