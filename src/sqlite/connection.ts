@@ -44,6 +44,8 @@ export class Connection {
   failure: Error | undefined;
   /** By table, the sum of the hashes of all changes (`digest.ts`). A rollback restores it. */
   sums: number[] = [];
+  /** The first row of another key that the command has changed. A rollback restores it. */
+  otherKeyChange: { readonly table: string; readonly error: Error } | undefined;
   readonly #temporaryDirectory: string | undefined;
   /** Whether the virtual tables were found sound since the connection was opened. */
   #wereIndexesChecked = false;
@@ -130,11 +132,13 @@ export class Connection {
   /** Undoes what `run` has changed if it throws. */
   atomically<Result>(run: () => Result): Result {
     const sums = this.sums.slice();
+    const { otherKeyChange } = this;
     this.step('SAVEPOINT part');
     try {
       return run();
     } catch (error) {
       this.sums = sums;
+      this.otherKeyChange = otherKeyChange;
       this.step('ROLLBACK TO part');
       throw error;
     } finally {
@@ -156,9 +160,11 @@ export class Connection {
   /** Runs `sql` of the application through `use`, and sorts its errors. */
   attempt<Result>(sql: string, use: () => Result): Result {
     this.check();
+    const { otherKeyChange } = this;
     try {
       return use();
     } catch (error) {
+      this.otherKeyChange = otherKeyChange;
       const errcode = sqliteCodeOf(error);
       if (errcode === undefined) throw error;
       if (this.#isIndexOutOfStep(errcode, sql)) throw indexOutOfStep(sql);

@@ -1,7 +1,7 @@
 // Watches the rows that commands write, and makes the digest by which replicas are compared. A
 // table counts by its rows if it is small. A larger one counts by its first rows and by the sum of
 // the hashes of all changes, which triggers keep, so a digest never takes long. The same triggers
-// check that a new row has the key of its command.
+// check that a new row has the key of its command, and notice a change of any other key's row.
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
@@ -23,9 +23,11 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
   connection.sums = summary.sums.map(([, sum]) => sum);
   const options = { varargs: true, useBigIntArguments: true };
-  connection.raw.function(`${ownPrefix}_changed`, options, (number, key, ...values) => {
+  connection.raw.function(`${ownPrefix}_changed`, options, (number, key, formerKey, ...values) => {
     const at = Number(number);
     checkRow(connection, tables[at] as Table, key, values[1]);
+    if (formerKey !== null && formerKey !== connection.scope?.sources.key)
+      connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
     addValues(hash.reset(), values);
     connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
     return null;
@@ -36,11 +38,13 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
       columns.map((column) => `${row}.${column}`).join();
     const row = of('NEW', hashedColumns(table));
     const [newKey, oldKey] = ['NEW', 'OLD'].map((each) => `CAST(${each}.${table.key} AS TEXT)`);
-    const key = table.key === undefined || isOwn ? 'NULL' : `coalesce(${newKey}, 0)`;
+    const [key, former] = [newKey, oldKey].map((each) =>
+      table.key === undefined || isOwn ? 'NULL' : `coalesce(${each}, 0)`,
+    );
     const given = {
-      insert: `${key}, ${changes.insert}, ${row}`,
-      update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${changes.update}, ${row}`,
-      delete: `NULL, ${changes.delete}, ${of('OLD', table.identity)}`,
+      insert: `${key}, NULL, ${changes.insert}, ${row}`,
+      update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
+      delete: `NULL, ${former}, ${changes.delete}, ${of('OLD', table.identity)}`,
     };
     for (const [change, values] of Object.entries(given).slice(0, isOwn ? 1 : undefined))
       connection.raw.exec(
@@ -112,6 +116,14 @@ function checkRow(
   throw new TypeError(
     `a command with the key ${shown(scope?.sources.key)} cannot give a row of "${name}" the key ${shown(key)}, which may belong to another partition`,
   );
+}
+
+/** The error is made here, so that its stack leads to the statement. */
+function otherKeyChange({ name }: Table): Connection['otherKeyChange'] {
+  const error = new TypeError(
+    `a command has changed a row of "${name}" with another key than its own, and would miss that row after a split, so the partition is not split; keep data that changes together under one key, in a new version`,
+  );
+  return { table: name, error };
 }
 
 /** Replicas of different releases compare the result. @returns about the bytes of the values */

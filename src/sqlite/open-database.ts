@@ -219,6 +219,8 @@ export async function changeRange(database: OpenDatabase, change: RangeChange): 
   });
   const added = new Map(source?.sums);
   for (const pair of summary.sums) pair[1] = (pair[1] + (added.get(pair[0]) ?? 0)) | 0;
+  if (source?.otherKeyChange?.version === header.version)
+    summary.otherKeyChange = source.otherKeyChange;
   summary.header = header;
   summary.index = change.index ?? summary.index;
   own.recount();

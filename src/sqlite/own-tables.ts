@@ -28,6 +28,11 @@ export interface Summary {
   resultBytes: number;
   /** The results of the entries up to this index are gone. */
   forgottenIndex: LogIndex;
+  /**
+   * The last table in which a command has changed the row of another key. It is no part of the
+   * digest, because earlier releases do not notice such a change.
+   */
+  otherKeyChange?: { readonly version: number; readonly table: string };
 }
 
 export interface StoredResult {

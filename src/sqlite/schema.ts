@@ -230,18 +230,21 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
     const columns = columnsOf(connection, table);
     if (!columns.some(({ name }) => name === key))
       throw mistake(`names "${key}", which is no ordinary column of "${table}"`);
-    const loose = rows<Named>(
+    const [loose] = rows<Index>(
       connection,
-      `SELECT name FROM pragma_index_list(?) list WHERE "unique" AND NOT EXISTS (SELECT 1
+      `SELECT name, origin FROM pragma_index_list(?) list WHERE "unique" AND NOT EXISTS (SELECT 1
         FROM pragma_index_xinfo(list.name) WHERE key AND name = ? AND coll = 'BINARY' COLLATE NOCASE)`,
       table,
       key,
     );
     const primary = columns.filter(({ pk }) => pk > 0).map(({ name }) => name);
-    if (loose.length > 0 || (primary.length > 0 && !primary.includes(key)))
-      throw mistake(
-        `needs "${key}", without a collation, in the primary key and every unique index of "${table}", as in PRIMARY KEY (${key}, id); otherwise rows could collide in a merge`,
-      );
+    if (primary.length > 0 && !primary.includes(key))
+      throw mistake(collision({ table, key, origin: 'pk', name: '' }, primary));
+    if (loose !== undefined) {
+      const parts = "SELECT coalesce(name, '…') AS name FROM pragma_index_info(?)";
+      const names = rows<Named>(connection, parts, loose.name).map(({ name }) => name);
+      throw mistake(collision({ table, key, ...loose }, names));
+    }
     const parent = looseParent(connection, keys, table);
     if (parent !== undefined)
       throw mistake(
@@ -250,6 +253,24 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
     if (rows(connection, `SELECT 1 FROM ${quoted(table)} LIMIT 1`).length > 0)
       throw mistake(`needs "${table}" to begin empty, because every partition runs the schema`);
   }
+}
+
+interface Index extends Named {
+  /** A primary key, a UNIQUE constraint, or CREATE INDEX. */
+  readonly origin: 'pk' | 'u' | 'c';
+}
+
+/** What is wrong with a unique index of these columns, and what to write instead. */
+function collision(
+  { table, key, origin, name }: Index & { readonly table: string; readonly key: string },
+  columns: readonly string[],
+): string {
+  const kind = { pk: 'PRIMARY KEY', u: 'UNIQUE', c: `the unique index "${name}"` }[origin];
+  const index = `${kind} (${columns.join(', ')}) of "${table}"`;
+  const reason = 'rows of different keys could collide in a merge';
+  if (columns.includes(key))
+    return `needs "${key}" without a collation in ${index}, because ${reason}; bring the key to one spelling before the command`;
+  return `cannot keep ${index} without the key column "${key}", because ${reason}. For values that are unique within each key, write (${[key, ...columns].join(', ')}). For values that are unique among all keys, reserve each by a command of its own, in a table whose key is that value`;
 }
 
 function looseParent(

@@ -216,8 +216,8 @@ test('temporary files go beside the database that is at work', async (t) => {
 });
 
 test('results that exceed their bound in one batch are not stored', async () => {
-  const usual = resultLimits.bytesMax;
-  using _ = { [Symbol.dispose]: () => void (resultLimits.bytesMax = usual) };
+  const usual = { ...resultLimits };
+  using _ = { [Symbol.dispose]: () => void Object.assign(resultLimits, usual) };
   resultLimits.bytesMax = 100;
   const machine = machineOf({ schema: 'CREATE TABLE t (a)' });
   await using replica = sqliteReplica(machine, newDirectory());

@@ -5,7 +5,7 @@ import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
-import { replicaTopic, stepTopic } from './partitions/range-calls.ts';
+import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
 import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
@@ -14,6 +14,7 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   mapVersionTopic,
   stepTopic,
   replicaTopic,
+  splitObstacleTopic,
   machinesTopic,
   clockTopic,
   ...balanceTopics,

@@ -42,7 +42,7 @@ import {
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { removeMachine } from './naming.ts';
-import { askReplica } from './range-calls.ts';
+import { askReplica, checkSplittable } from './range-calls.ts';
 import { checkSameMachine } from './same-machine.ts';
 
 /** The default time for a change: a merge may have to move many gigabytes first. */
@@ -196,8 +196,12 @@ async function plannedMembers(
   if (command.kind === 'remove') return { voters: [], steps: [] };
   if (command.kind === 'create')
     return { voters: nodesOf(operation.control.peers, command.voters), steps: [] };
-  if (command.kind === 'split')
-    return { voters: await ableVoters(operation, command.partitionId), steps: [] };
+  if (command.kind === 'split') {
+    const voters = await ableVoters(operation, command.partitionId);
+    const call = { request: command.partitionId, limits: roundTripLimits(operation) };
+    await checkSplittable(operation.control, voters, call);
+    return { voters, steps: [] };
+  }
   const voters = await ableVoters(operation, command.targetId);
   await ableVoters(operation, command.sourceId);
   const goal = await alignment(operation, command);

@@ -2,7 +2,7 @@
 
 import { encode, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { partitionBusy } from '../../../cluster/map-commands.ts';
+import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -75,6 +75,35 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
     };
   },
 };
+
+/** The machine itself is asked, because the node's copy of its agenda lags behind the commands. */
+export const splitObstacleTopic: Topic<PartitionId, string | undefined, Control> = {
+  name: 'split-obstacle',
+  isReadOnly: true,
+  request: whole,
+  response: optional(text),
+  async answer({ replicas }, partitionId) {
+    const { machine, versioning } = replicas.partitions.get(partitionId) ?? {};
+    return versioning && (await machine?.agenda?.())?.splitObstacle;
+  },
+};
+
+/** @throws PARTITION_REFUSED the state of one of these members must not be split */
+export async function checkSplittable(
+  { peers }: Control,
+  nodeIds: readonly NodeId[],
+  call: { readonly request: PartitionId; readonly limits: WaitLimits },
+): Promise<void> {
+  // Only services have obstacles. A member of an earlier release knows of none.
+  if (!peers.releases.hasServices) return;
+  const ask = (nodeId: NodeId): Promise<string | undefined> =>
+    callPeer(peers, nodeId, { ...call, topic: splitObstacleTopic }).catch((error: unknown) => {
+      if (isKommanderError(error)) return undefined;
+      throw error;
+    });
+  const obstacle = (await Promise.all(nodeIds.map(ask))).find((each) => each !== undefined);
+  if (obstacle !== undefined) throw partitionRefused(call.request, obstacle);
+}
 
 /** @returns undefined if the node does not answer, or does not know the partition */
 export async function askReplica(

@@ -1,0 +1,26 @@
+// A command that updates or deletes the row of another key works until a split takes that row away.
+// It keeps its effect, but is reported as a bug, and its partition is not split in this version.
+
+import type { CommandEntry } from '../typed/definition.ts';
+import type { Instance } from '../typed/instance.ts';
+import type { OpenDatabase } from './open-database.ts';
+import type { Summary } from './own-tables.ts';
+
+/** Called when a command has succeeded. */
+export function reportOtherKey(
+  { connection, own: { summary } }: OpenDatabase,
+  { onBug }: Instance<object>,
+  { partitionId, index }: CommandEntry,
+): void {
+  const change = connection.otherKeyChange;
+  if (change === undefined) return;
+  connection.otherKeyChange = undefined;
+  summary.otherKeyChange = { version: summary.header.version, table: change.table };
+  onBug?.({ partitionId, index, error: change.error });
+}
+
+/** Why the partition must not be split. */
+export function splitObstacleOf({ otherKeyChange, header }: Summary): string | undefined {
+  if (otherKeyChange?.version !== header.version) return undefined;
+  return `a command has changed a row of "${otherKeyChange.table}" with another key than its own, and would miss that row after a split; deploy a new version whose commands change only their own rows`;
+}
