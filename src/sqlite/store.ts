@@ -9,7 +9,7 @@ import { asError } from '../base/thrown.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { systemClock } from '../time/system-clock.ts';
-import type { QueryContext } from '../typed/commands/operations.ts';
+import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
 import { Failure, outcomeCodec } from '../typed/commands/outcome.ts';
 import type { Instance, OwnStore } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
@@ -31,6 +31,7 @@ import { databaseOf } from './database.ts';
 import { tableHashes } from './digest.ts';
 import * as disk from './files.ts';
 import * as open from './open-database.ts';
+import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
 import { checkStored, migrate } from './schema.ts';
 
@@ -100,6 +101,11 @@ export class SqliteStore implements ServiceStore, OwnStore {
     return (this.#found() ?? this.#blank()).own.journal;
   }
 
+  get splitObstacle(): string | undefined {
+    const database = this.#found();
+    return database && splitObstacleOf(database.own.summary);
+  }
+
   applying(
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,
@@ -130,10 +136,14 @@ export class SqliteStore implements ServiceStore, OwnStore {
     }
   }
 
-  running<Result>(sources: Sources, run: () => Result): Result {
-    const { connection, own } = this.#created();
+  running<Result>(sources: CommandContext, run: () => Result): Result {
+    const database = this.#created();
+    const { connection, own } = database;
     own.resetCounters();
-    return connection.atomically(() => this.#within(connection, { role: 'command', sources }, run));
+    const scope: Scope = { role: 'command', sources };
+    const result = connection.atomically(() => this.#within(connection, scope, run));
+    reportOtherKey(database, this.#instance, sources.entry);
+    return result;
   }
 
   reading<Result>({ timeMs }: QueryContext, read: () => Result): Result {
