@@ -10,6 +10,7 @@ import {
   areVirtualTablesSound,
   corruptCode,
   corruptVirtualTableCode,
+  isFileSound,
   sharedCodeOf,
 } from './result-codes.ts';
 import { checkAllowed, type Role, type SqlStatement, shownSql, statementsOf } from './sql.ts';
@@ -36,6 +37,16 @@ export interface Prepared {
 /** The application's statements that are kept for each role. */
 export const preparedCountMax = 256;
 
+/** A search with ORDER BY rank loses the extended code of its error. */
+const rankedSearch = /\brank\b/i;
+
+/** The failure of a connection whose transaction must begin anew (`ranked-search.ts`). */
+export class SpoiledTransaction extends FreeKommanderError {
+  constructor() {
+    super('a ranked search has ended the transaction', { code: 'APPLY_FAILED' });
+  }
+}
+
 export class Connection {
   readonly path: string;
   readonly raw: DatabaseSync;
@@ -46,6 +57,8 @@ export class Connection {
   sums: number[] = [];
   /** The first row of another key that the command has changed. A rollback restores it. */
   otherKeyChange: { readonly table: string; readonly error: Error } | undefined;
+  /** Set while an entry runs again whose ranked search has spoiled the transaction. */
+  refusesRankedSearch = false;
   readonly #temporaryDirectory: string | undefined;
   /** Whether the virtual tables were found sound since the connection was opened. */
   #wereIndexesChecked = false;
@@ -160,6 +173,7 @@ export class Connection {
   /** Runs `sql` of the application through `use`, and sorts its errors. */
   attempt<Result>(sql: string, use: () => Result): Result {
     this.check();
+    if (this.refusesRankedSearch && rankedSearch.test(sql)) throw indexOutOfStep(sql);
     const { otherKeyChange } = this;
     try {
       return use();
@@ -177,17 +191,18 @@ export class Connection {
     }
   }
 
-  /**
-   * The error of a query is no part of the state, so queries share one check. A search that is
-   * ordered by `rank` loses the extended code.
-   */
+  /** The error of a query is no part of the state, so queries share one check of the indexes. */
   #isIndexOutOfStep(errcode: number, sql: string): boolean {
     const isQuery = this.scope?.role === 'query';
-    const isRanked = isQuery && errcode === corruptCode && /\brank\b/i.test(sql);
+    const isRanked = errcode === corruptCode && rankedSearch.test(sql);
     if (errcode !== corruptVirtualTableCode && !isRanked) return false;
     if (!isQuery || !this.#wereIndexesChecked)
       this.#wereIndexesChecked = areVirtualTablesSound(this.raw);
-    return this.#wereIndexesChecked;
+    if (isQuery || !isRanked || !this.#wereIndexesChecked) return this.#wereIndexesChecked;
+    // Without the extended code, the error may be that of any table.
+    if (!isFileSound(this.raw)) return false;
+    if (this.scope?.role === 'command') this.failure = new SpoiledTransaction();
+    return true;
   }
 
   /** Ends all use of the connection. @returns the first failure */

@@ -75,10 +75,7 @@ export class OwnTables {
   constructor(connection: Connection, logId: string) {
     this.#connection = connection;
     const isEmpty = connection.own('SELECT 1 FROM sqlite_schema').get() === undefined;
-    const stored = isEmpty
-      ? undefined
-      : connection.own('SELECT json FROM _kommander_summary WHERE id = 1').get();
-    this.summary = isEmpty ? firstSummary(logId) : decodeSummary(utf8Bytes(String(stored?.json)));
+    this.summary = isEmpty ? firstSummary(logId) : storedSummary(connection);
     this.timers = this.#timerTable();
     this.journal = journalTable(connection, this.summary);
     if (!isEmpty) return;
@@ -92,6 +89,16 @@ export class OwnTables {
     this.#connection
       .own('REPLACE INTO _kommander_summary VALUES (1, ?)')
       .run(JSON.stringify(this.summary));
+  }
+
+  /** Brings what is kept in memory back to the last commit, after a rollback. */
+  reload(): void {
+    const { logId, sums } = this.summary;
+    const stored = storedSummary(this.#connection);
+    const known = new Map(stored.sums);
+    this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
+    Object.assign(this.summary, stored, { logId, sums });
+    this.#first = undefined;
   }
 
   /**
@@ -225,6 +232,11 @@ export function decodeSummary(bytes: Uint8Array): Summary {
 /** @throws MalformedBytesError */
 export function decodeResults(bytes: Uint8Array): readonly StoredResult[] {
   return decode(resultsCodec, bytes);
+}
+
+function storedSummary(connection: Connection): Summary {
+  const stored = connection.own('SELECT json FROM _kommander_summary WHERE id = 1').get();
+  return decodeSummary(utf8Bytes(String(stored?.json)));
 }
 
 function firstSummary(logId: string): Summary {

@@ -38,13 +38,31 @@ export function sharedCodeOf(errcode: number): string | undefined {
  * kept in step with its content. This check finds only the former. It reads all virtual tables.
  */
 export function areVirtualTablesSound(database: DatabaseSync): boolean {
-  try {
+  return passes(() => {
     const tables = database
       .prepare("SELECT name FROM pragma_table_list WHERE type IN ('virtual', 'shadow')")
       .all();
     const isSound = (name: string): boolean =>
       database.prepare(`PRAGMA quick_check(${quoted(name)})`).get()?.quick_check === 'ok';
     return tables.length > 0 && tables.every(({ name }) => isSound(name as string));
+  });
+}
+
+/** Reads the whole file. A CHECK on the date that no longer holds is no damage. */
+export function isFileSound(database: DatabaseSync): boolean {
+  return passes(() => {
+    database.exec('PRAGMA ignore_check_constraints = ON');
+    try {
+      return database.prepare('PRAGMA integrity_check(1)').get()?.integrity_check === 'ok';
+    } finally {
+      database.exec('PRAGMA ignore_check_constraints = OFF');
+    }
+  });
+}
+
+function passes(check: () => boolean): boolean {
+  try {
+    return check();
   } catch (error) {
     if (sqliteCodeOf(error) === undefined) throw error;
     return false;

@@ -94,6 +94,23 @@ test('a full-text index that does not match its content fails commands and queri
   assert.deepEqual(await replica.read((db) => db.all(ranked)), [{ rowid: 1 }]);
 });
 
+test('a ranked search in such an index fails only its command, whatever the batch', async () => {
+  await using replica = sqliteReplica(searchable);
+  await using other = sqliteReplica(searchable);
+  const note = "INSERT INTO notes (body) VALUES ('a')";
+  const entries = [
+    running(`${note}; ${learn(2, 'milk')}; ${forget(3, 'tea')}`),
+    running(`${note}; ${ranked}`),
+    running(note),
+    (db: Database) => [assert.throws(() => db.all(ranked), /not match/), db.exec(note)].length,
+  ].map((work) => replica.entry(work));
+  const outcomes = (await replica.machine.apply(entries)) ?? [];
+  assert.throws(() => resultOf(outcomes[1]), /does not match its content/);
+  assert.deepEqual([outcomes[3], await replica.read(counting('notes'))], [2, 3]);
+  for (const entry of entries) await other.machine.apply([entry]);
+  assert.equal(await other.digest(), await replica.digest());
+});
+
 test('a full-text index that is damaged stops the replica', async () => {
   const directory = newDirectory();
   {
@@ -104,12 +121,12 @@ test('a full-text index that is damaged stops the replica', async () => {
   outside.enableDefensive?.(false);
   outside.exec("UPDATE words_data SET block = x'00' WHERE id > 10");
   outside.close();
-  const search = running("SELECT * FROM words('milk')");
-  for (const method of ['read', 'write'] as const) {
-    await using replica = sqliteReplica(searchable, directory);
-    replica.entry(search);
-    await assert.rejects(replica[method](search), { code: 'APPLY_FAILED' });
-  }
+  for (const method of ['read', 'write'] as const)
+    for (const search of [running("SELECT * FROM words('milk')"), running(ranked)]) {
+      await using replica = sqliteReplica(searchable, directory);
+      replica.entry(search);
+      await assert.rejects(replica[method](search), { code: 'APPLY_FAILED' });
+    }
 });
 
 test('a sequence cannot be used up, which SQLite would report as a full disk', async () => {
