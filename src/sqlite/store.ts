@@ -33,6 +33,7 @@ import * as disk from './files.ts';
 import * as open from './open-database.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
+import { outlastingSearches } from './ranked-search.ts';
 import { checkStored, migrate } from './schema.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
@@ -117,10 +118,11 @@ export class SqliteStore implements ServiceStore, OwnStore {
     const outcomes = this.#recalled(own, known);
     if (known.length === entries.length) return outcomes;
     const results: StoredResult[] = [];
+    const apply = outlastingSearches(database, outcomeOf);
     try {
       open.begin(database);
       for (const entry of entries.slice(known.length)) {
-        const outcome = outcomeOf(entry);
+        const outcome = apply(entry);
         outcomes.push(outcome);
         own.summary.index = entry.index;
         if (files.isKept && outcome !== undefined)

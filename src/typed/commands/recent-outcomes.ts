@@ -28,6 +28,8 @@ export function noteOutcome(outcomes: Outcomes, index: LogIndex, outcome: unknow
   // A command whose result cannot be kept has taken effect.
   if (!(outcome instanceof Failure) || Reflect.get(outcome.error.details, 'bug') === 'result')
     return;
+  // A store may apply a batch again after a rollback.
+  if (index <= (refused.at(-1) ?? 0)) return;
   if (refused.push(index) < 2 * refusedCountMin) return;
   outcomes.fromIndex = (refused.splice(0, refusedCountMin).at(-1) as LogIndex) + 1;
 }
