@@ -26,7 +26,10 @@ export interface SqliteStorage extends Storage {
   readonly schema: Schema;
 }
 
-/** The `CREATE` statement of each table, index, view and trigger, by its name in lower case. */
+/**
+ * The `CREATE` statement of each table, index, view and trigger, by its name in lower case. That of
+ * a trigger has a prefix, because a table may have the same name.
+ */
 type Definitions = ReadonlyMap<string, string>;
 
 /** An ordinary table. All names of columns are quoted. */
@@ -44,6 +47,8 @@ export interface Table {
 }
 
 export const rowid = '_rowid_';
+/** The triggers of `digest.ts` give a row and five more values to a function, which takes 1,000. */
+export const columnCountMax = 995;
 
 const trialSources: Sources = { key: '', timeMs: 0, random: () => 0 };
 
@@ -57,7 +62,14 @@ export function checkedSchema({ schema: sql, keys }: SqliteOptions): Schema {
       throw invalidOption('schema', `of sqlite() is not valid: ${reasonOf(error)}`);
     }
     if (keys !== undefined) checkKeys(connection, keys);
-    return { sql, definitions: definitionsIn(connection), tables: tablesIn(connection, keys) };
+    const tables = tablesIn(connection, keys);
+    const wide = tables.find(({ columns }) => columns.length > columnCountMax);
+    if (wide !== undefined)
+      throw invalidOption(
+        'schema',
+        `of sqlite() is not valid: "${wide.name}" has more than ${columnCountMax} columns; divide it`,
+      );
+    return { sql, definitions: definitionsIn(connection), tables };
   } finally {
     connection.close();
   }
@@ -179,12 +191,12 @@ const tableList = `FROM pragma_table_list WHERE schema = 'main' AND ${ofApplicat
 
 /** The tables behind a virtual table are left out, because they depend on the version of SQLite. */
 function definitionsIn(connection: Connection): Definitions {
-  const found = rows<Named & { readonly sql: string }>(
+  const found = rows<{ readonly title: string; readonly sql: string }>(
     connection,
-    `SELECT lower(name) AS name, sql FROM main.sqlite_schema WHERE ${ofApplication}
-      AND name NOT IN (SELECT name ${tableList} AND type = 'shadow')`,
+    `SELECT iif(type = 'trigger', 'trigger ', '') || lower(name) AS title, sql
+      FROM main.sqlite_schema WHERE ${ofApplication} AND name NOT IN (SELECT name ${tableList} AND type = 'shadow')`,
   );
-  return new Map(found.map(({ name, sql }) => [name, sql]));
+  return new Map(found.map(({ title, sql }) => [title, sql]));
 }
 
 function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Table[] {

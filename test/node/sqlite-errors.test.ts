@@ -17,6 +17,7 @@ import {
   sqlite,
 } from '../../src/sqlite/index.ts';
 import { resultLimits } from '../../src/sqlite/own-tables.ts';
+import { columnCountMax } from '../../src/sqlite/schema.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { resultOf } from '../../src/typed/commands/outcome.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
@@ -244,4 +245,25 @@ test('results that exceed their bound in one batch are not stored', async () => 
   for (const lost of [small, large])
     assert.throws(() => resultOf(lost), { code: 'RESULT_UNAVAILABLE' });
   assert.equal(last, 'xx');
+});
+
+test('a trigger may have the name of a table, also after a split', async () => {
+  const schema = `CREATE TABLE t (k);
+    CREATE TRIGGER audit AFTER INSERT ON t BEGIN INSERT INTO audit VALUES (NEW.k); END;
+    CREATE TABLE audit (k)`;
+  await using replica = sqliteReplica(machineOf({ schema, keys: { t: 'k', audit: 'k' } }));
+  await replica.write(running("INSERT INTO t VALUES ('')"));
+  await moveRows(replica);
+  await replica.machine.restore(
+    snapshotDataOf(await bytesOfSnapshot(await replica.machine.snapshot())),
+  );
+  assert.equal(await replica.read(counting('audit')), 1);
+});
+
+test('a table is refused if it has more columns than the library can watch', async () => {
+  const schemaOf = (length: number): string =>
+    `CREATE TABLE t (${Array.from({ length }, (_, at) => `c${at}`).join()})`;
+  assert.throws(() => sqlite({ schema: schemaOf(columnCountMax + 1) }), /"t" has more than/);
+  await using replica = sqliteReplica(machineOf({ schema: schemaOf(columnCountMax) }));
+  await replica.write(running('INSERT INTO t (c0) VALUES (1); UPDATE t SET c1 = 2'));
 });
