@@ -138,7 +138,9 @@ export {
 } from './state/ledger.ts';
 export type { MissedRemoval } from './state/membership.ts';
 export {
+  hasOtherVoter,
   hasReplica,
+  isDamaged,
   newStoredPartition,
   type Partition,
   replaceReplicaId,
@@ -154,6 +156,7 @@ export {
   storeMetaLazily,
 } from './storage/queue.ts';
 export { drainWriter, dropQueuedRequests, retryWrite } from './storage/writer.ts';
+export { attendUnusable, damageOf, noteStoreTrouble, startUnlessFull } from './store-troubles.ts';
 export { handlePulse } from './ticks/pulses.ts';
 export { replicaTopics } from './topics.ts';
 export { guard, markDirty, scheduleTurn } from './turns.ts';

@@ -62,7 +62,9 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
     rerouteQueue(replicas, partition);
     return;
   }
-  if (isDiskFull(replicas)) {
+  // The ledger of this replica lacks the entries that it has skipped.
+  if (partition.trouble?.kind === 'unusable') return;
+  if (isDiskFull(replicas) || partition.trouble?.kind === 'full') {
     for (const proposal of dequeue(partition))
       refuse(replicas, partition, proposal, diskFull(replicas, partition));
     return;

@@ -20,7 +20,7 @@ import { leaderNode } from '../replicas.ts';
 import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
-import type { Partition } from '../state/partition.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
 import type { ReadRound, Reads } from '../state/reads.ts';
 import { sendHeldNotices } from '../ticks/pacing.ts';
 import { guard, markDirty, watch } from '../turns.ts';
@@ -52,7 +52,9 @@ export function submitLeaseRead(
  * Whether the state includes `index`. While a snapshot is being restored, the machine may have only
  * a part of it.
  */
-export function isReadable({ applying }: Partition, index: LogIndex | undefined): boolean {
+export function isReadable(partition: Partition, index: LogIndex | undefined): boolean {
+  const { applying } = partition;
+  if (isUnusable(partition)) return false;
   return index !== undefined && index <= applying.lastApplied && !isRestoring(applying);
 }
 
