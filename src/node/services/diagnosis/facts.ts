@@ -15,6 +15,19 @@ import type {
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 
+/** The trouble of one replica's store. */
+export interface StoreReport {
+  readonly partitionId: PartitionId;
+  readonly kind: string;
+  readonly message: string;
+  /** Whether the partition has another voter. */
+  readonly hasPeers: boolean;
+  /** Whether the node has stopped trying to rebuild the replica. */
+  readonly isGivenUp: boolean;
+  /** Why its last attempt has failed. */
+  readonly failure: string | undefined;
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly own: NodeReport;
@@ -27,6 +40,7 @@ export interface Facts {
    * well may be missing.
    */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
+  readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */

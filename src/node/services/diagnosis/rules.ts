@@ -15,6 +15,7 @@ import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { stateFindings } from './state-rules.ts';
+import { storeFindings } from './store-rules.ts';
 import { versionFindings } from './version-rules.ts';
 
 export const partitionIdsMax = 100;
@@ -46,6 +47,7 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
     ...[
       ...partitionFindings(facts, roots),
       ...stateFindings(facts),
+      ...storeFindings(facts),
       ...reports.flatMap(stuckFindings),
     ].map((finding) => withMachines(facts.machines?.map, finding)),
     ...unplacedFindings(facts),
