@@ -13,7 +13,13 @@ import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
 import type { CoreTrace } from './replica/index.ts';
-import { measureMemory, restoreAll, stopReplica } from './replica/index.ts';
+import {
+  measureMemory,
+  noteStoreTrouble,
+  restoreAll,
+  startUnlessFull,
+  stopReplica,
+} from './replica/index.ts';
 import { followProviders } from './services/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
 import {
@@ -69,10 +75,11 @@ export async function openHost(
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
     noteLogIds(host);
+    settings.storeHome.onTrouble = (...given) => noteStoreTrouble(host.replicas, ...given);
     opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(host);
     for (const damage of damages) stopReplica(host.replicas, ...damage);
-    await restoreAll(host.replicas);
+    await startUnlessFull(host.replicas, () => restoreAll(host.replicas));
     checkOwnStores(host);
     measureMemory(host.replicas, true);
     opened.add(options.transport);

@@ -1,6 +1,6 @@
 // The work on files that may take long. Beside a real clock it is done off the event loop: by the
-// thread pool, and by one worker thread that runs the checkpoints of all databases in turn. Under a
-// simulated clock it is done at once, so that a test stays deterministic.
+// thread pool, and by one worker thread each for the checkpoints, the copies and the scans of all
+// databases. Under a simulated clock it is done at once, so that a test stays deterministic.
 
 import { once } from 'node:events';
 import * as fs from 'node:fs';
@@ -10,14 +10,22 @@ import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 
 type Row = Readonly<Record<string, unknown>> | undefined;
 
+interface RunOptions {
+  /** Is called just before. */
+  readonly onTurn?: () => void;
+  /** A thread ends the run before any statement at which the write-ahead log is another file. */
+  readonly logInode?: bigint;
+}
+
+/** Runs statements on a connection of their own. @returns the first row of each */
+type Run = (path: string, statements: readonly string[], options?: RunOptions) => Promise<Row[]>;
+
 export interface Disk {
-  /**
-   * Runs statements on a connection of their own.
-   *
-   * @param onTurn is called just before
-   * @returns the first row of each
-   */
-  run(path: string, statements: readonly string[], onTurn?: () => void): Promise<Row[]>;
+  /** For checkpoints, for which entries may wait. */
+  readonly run: Run;
+  /** These two take long, and hold up neither the checkpoints nor each other. */
+  readonly copy: Run;
+  readonly scan: Run;
   sync(descriptor: number): Promise<void>;
   /** @returns the bytes that were read */
   read(descriptor: number, buffer: Uint8Array, position: number): Promise<number>;
@@ -25,16 +33,20 @@ export interface Disk {
   remove(path: string): Promise<void>;
 }
 
+const runAtOnce: Run = async (path, statements, { onTurn } = {}) => {
+  onTurn?.();
+  const database = new (loadSqlite().DatabaseSync)(path);
+  try {
+    return statements.map((sql) => database.prepare(sql).get());
+  } finally {
+    database.close();
+  }
+};
+
 export const inlineDisk: Disk = {
-  async run(path, statements, onTurn) {
-    onTurn?.();
-    const database = new (loadSqlite().DatabaseSync)(path);
-    try {
-      return statements.map((sql) => database.prepare(sql).get());
-    } finally {
-      database.close();
-    }
-  },
+  run: runAtOnce,
+  copy: runAtOnce,
+  scan: runAtOnce,
   sync: async (descriptor) => fs.fdatasyncSync(descriptor),
   read: async (descriptor, buffer, position) => fs.readSync(descriptor, buffer, { position }),
   append: async (descriptor, bytes) => fs.writeFileSync(descriptor, bytes),
@@ -42,14 +54,9 @@ export const inlineDisk: Disk = {
 };
 
 export const backgroundDisk: Disk = {
-  run(path, statements, onTurn) {
-    const result = lastRun.then(() => {
-      onTurn?.();
-      return runInWorker(path, statements);
-    });
-    lastRun = Promise.allSettled([result]);
-    return result;
-  },
+  run: inWorker(),
+  copy: inWorker(),
+  scan: inWorker(),
   sync: (descriptor) => promisify(fs.fdatasync)(descriptor),
   read: async (descriptor, buffer, position) =>
     (await promisify(fs.read)(descriptor, buffer, 0, buffer.byteLength, position)).bytesRead,
@@ -60,35 +67,56 @@ export const backgroundDisk: Disk = {
 /** The program is a text, so that it needs no file of its own in a bundle. */
 const program = `
   process.emitWarning = () => {};
+  const { statSync } = require('node:fs');
   const { parentPort } = require('node:worker_threads');
   const { DatabaseSync } = require('node:sqlite');
-  parentPort.on('message', ({ path, statements }) => {
+  parentPort.on('message', ({ path, statements, logInode }) => {
+    const run = (sql) => {
+      if (logInode !== undefined && statSync(path + '-wal', { bigint: true }).ino !== logInode)
+        throw new Error('its write-ahead log was deleted');
+      return database.prepare(sql).get();
+    };
     let database, answer;
     try {
       database = new DatabaseSync(path);
-      answer = { rows: statements.map((sql) => database.prepare(sql).get()) };
+      answer = { rows: statements.map(run) };
     } catch (error) {
-      answer = { error };
+      answer = { error, errcode: error.errcode };
     }
     database?.close();
     parentPort.postMessage(answer);
   });`;
 
-let worker: Worker | undefined;
-let lastRun: Promise<unknown> = Promise.resolve();
+interface Answer {
+  readonly rows?: Row[];
+  readonly error: Error;
+  /** The copy of an error lacks this property. */
+  readonly errcode?: number;
+}
 
-async function runInWorker(path: string, statements: readonly string[]): Promise<Row[]> {
-  // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
-  worker ??= new Worker(program, { eval: true, execArgv: [], name: 'kommander sqlite' });
-  const own = worker;
-  own.ref();
-  own.postMessage({ path, statements });
-  const [answer] = await (once(own, 'message') as Promise<unknown[]>).catch((error: unknown) => {
-    worker = undefined;
-    throw error;
-  });
-  own.unref();
-  const { rows, error } = answer as { readonly rows?: Row[]; readonly error?: Error };
-  if (rows === undefined) throw error as Error;
-  return rows;
+/** Runs one call after the other in a thread, which the first call starts. */
+function inWorker(): Run {
+  let worker: Worker | undefined;
+  let lastRun: Promise<unknown> = Promise.resolve();
+  const runNow: Run = async (path, statements, { onTurn, logInode } = {}) => {
+    onTurn?.();
+    // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
+    worker ??= new Worker(program, { eval: true, execArgv: [], name: 'kommander sqlite' });
+    const own = worker;
+    own.ref();
+    own.postMessage({ path, statements, logInode });
+    const [answer] = await (once(own, 'message') as Promise<unknown[]>).catch((error: unknown) => {
+      worker = undefined;
+      throw error;
+    });
+    own.unref();
+    const { rows, error, errcode } = answer as Answer;
+    if (rows === undefined) throw Object.assign(error, { errcode });
+    return rows;
+  };
+  return (...given) => {
+    const result = lastRun.then(() => runNow(...given));
+    lastRun = Promise.allSettled([result]);
+    return result;
+  };
 }

@@ -2,14 +2,18 @@
 
 import {
   closeSync,
+  existsSync,
   fstatSync,
+  ftruncateSync,
   mkdirSync,
   mkdtempSync,
   openSync,
   renameSync,
   rmSync,
+  statfsSync,
+  writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { constants, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
 import type { SnapshotData } from '../ports/state-machine.ts';
@@ -20,6 +24,10 @@ export interface Files {
   readonly path: string;
   /** A database that is being received, merged or split off. A start removes it. */
   readonly scratchPath: string;
+  /** The database without its free pages, while that is being read. A start removes it. */
+  readonly copyPath: string;
+  /** Likewise, while it replaces the pages of a database that cannot shrink. */
+  readonly rewritePath: string;
   /** Whether the database outlives its node. Otherwise it is temporary, and never synced. */
   readonly isKept: boolean;
   readonly disk: Disk;
@@ -28,6 +36,8 @@ export interface Files {
 const pieceBytes = 1_048_576;
 /** A file is synced in parts, because one long sync would delay those of the log. */
 const unsyncedBytesMax = 8_388_608;
+/** More than SQLite needs to open a database. */
+const trialBytes = 131_072;
 
 let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
@@ -39,7 +49,7 @@ export function filesOf(instance: Instance<object>): Files {
   if (directory !== undefined) {
     const path = join(directory, storeFileName(instance.partitionId ?? 0));
     const disk = isRealTime === true ? backgroundDisk : inlineDisk;
-    return { path, scratchPath: `${path}.new`, isKept: true, disk };
+    return { ...pathsOf(path), isKept: true, disk };
   }
   if (temporaryDirectory === undefined) {
     const made = mkdtempSync(join(tmpdir(), 'kommander-sqlite-'));
@@ -49,7 +59,7 @@ export function filesOf(instance: Instance<object>): Files {
   const path = join(temporaryDirectory, `${++temporaryCount}.sqlite`);
   abandoned.register(instance, path);
   const disk = { ...inlineDisk, sync: async () => {} };
-  return { path, scratchPath: `${path}.new`, isKept: false, disk };
+  return { ...pathsOf(path), isKept: false, disk };
 }
 
 export function makeDirectory({ path }: Files): void {
@@ -73,17 +83,41 @@ export async function removeDatabase(files: Files): Promise<void> {
   }
 }
 
-/** Writes a snapshot to the scratch file. `check` throws if it is no longer wanted. */
-export async function receive(files: Files, data: SnapshotData, check: () => void): Promise<void> {
+/** Where a damaged database is kept for inspection, until the next one takes its place. */
+export function asidePath({ path }: Files): string {
+  return `${path}.damaged`;
+}
+
+/** Moves a closed database aside, in the order of `removeDatabase`. */
+export async function setAside(files: Files): Promise<void> {
+  const { path } = files;
+  if (!existsSync(path)) return;
+  await removeFile(files, asidePath(files));
+  renameSync(path, asidePath(files));
+  await syncNames(files);
+  if (existsSync(`${path}-wal`)) renameSync(`${path}-wal`, `${asidePath(files)}-wal`);
+}
+
+/** Runs a step until the disk has room for it. It throws if the step is no longer wanted. */
+export type Insisting = <Result>(step: () => Result | Promise<Result>) => Promise<Result>;
+
+/** Writes a snapshot to the scratch file. */
+export async function receive(files: Files, data: SnapshotData, insist: Insisting): Promise<void> {
   const { scratchPath, disk } = files;
-  makeDirectory(files);
   await removeScratch(files);
-  const descriptor = openSync(scratchPath, 'w');
+  const descriptor = await insist(() => {
+    makeDirectory(files);
+    return openSync(scratchPath, 'a');
+  });
   try {
     let unsyncedBytes = 0;
     for await (const piece of data) {
-      check();
-      await disk.append(descriptor, piece);
+      const { size } = fstatSync(descriptor);
+      await insist(() => {
+        // A full disk may have taken a part of the piece.
+        if (fstatSync(descriptor).size > size) ftruncateSync(descriptor, size);
+        return disk.append(descriptor, piece);
+      });
       unsyncedBytes += piece.byteLength;
       if (unsyncedBytes < unsyncedBytesMax) continue;
       unsyncedBytes = 0;
@@ -107,13 +141,49 @@ export function removeAtOnce(path: string): void {
   for (const each of withCompanions(path)) rmSync(each, { force: true });
 }
 
-export async function removeScratch({ scratchPath, disk }: Files): Promise<void> {
-  for (const each of withCompanions(scratchPath)) await disk.remove(each);
+export function removeScratch(files: Files): Promise<void> {
+  return removeFile(files, files.scratchPath);
 }
 
-/** The bytes of the closed scratch file. */
-export async function* scratchPieces({ scratchPath, disk }: Files): AsyncGenerator<Uint8Array> {
-  const descriptor = openSync(scratchPath, 'r');
+/** As `removeAtOnce`, off the event loop. */
+export async function removeFile({ disk }: Files, path: string): Promise<void> {
+  for (const each of withCompanions(path)) await disk.remove(each);
+}
+
+/** The free bytes of the disk; infinite if it does not tell. */
+export function freeBytesOf({ path }: Files): number {
+  try {
+    const { bavail, bsize, blocks } = statfsSync(dirname(path));
+    return blocks > 0 ? bavail * bsize : Number.POSITIVE_INFINITY;
+  } catch {
+    return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** Whether a write, but no sync, has met a full disk or a quota. */
+export function isOutOfRoom(error: unknown): boolean {
+  const { code, errno, syscall } = Object(error) as NodeJS.ErrnoException;
+  return (code === 'ENOSPC' || errno === -constants.errno.EDQUOT) && syscall !== 'fdatasync';
+}
+
+/** Whether there is room for a small file beside the database. */
+export function takesBytes({ path }: Files): boolean {
+  const trialPath = `${path}.trial`;
+  try {
+    try {
+      writeFileSync(trialPath, Buffer.alloc(trialBytes, 1));
+    } finally {
+      rmSync(trialPath, { force: true });
+    }
+    return true;
+  } catch (error) {
+    return !isOutOfRoom(error);
+  }
+}
+
+/** The bytes of a closed database. */
+export async function* piecesAt({ disk }: Files, path: string): AsyncGenerator<Uint8Array> {
+  const descriptor = openSync(path, 'r');
   try {
     yield* piecesOf(disk, descriptor);
   } finally {
@@ -134,6 +204,15 @@ export async function* piecesOf(
     position += length;
     yield buffer.subarray(0, length);
   }
+}
+
+function pathsOf(path: string): Omit<Files, 'isKept' | 'disk'> {
+  return {
+    path,
+    scratchPath: `${path}.new`,
+    copyPath: `${path}.copy`,
+    rewritePath: `${path}.rewrite`,
+  };
 }
 
 function withCompanions(path: string): string[] {

@@ -1,17 +1,12 @@
 // The store of a service whose state is in SQLite. A batch of entries is one transaction, and a
-// command one savepoint. The file is created by the first entry or snapshot: a node also makes
-// machines on trial, and for partitions of which it has no replica.
+// command one savepoint. `database-file.ts` opens and closes the file.
 
-import { existsSync } from 'node:fs';
-import { dirname } from 'node:path';
-import { nextTurn } from '../base/sleep.ts';
-import { asError } from '../base/thrown.ts';
+import { FreeKommanderError } from '../base/errors.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import { systemClock } from '../time/system-clock.ts';
 import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
 import { Failure, outcomeCodec } from '../typed/commands/outcome.ts';
-import type { Instance, OwnStore } from '../typed/instance.ts';
+import type { Instance } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
 import type {
   JournalTable,
@@ -24,12 +19,15 @@ import type { Version, Versions } from '../typed/service/versions.ts';
 import { decodeFocus } from '../typed/state/outline.ts';
 import { tableStore } from '../typed/state/state-store.ts';
 import { dataCodec } from '../typed/table/data-codec.ts';
-import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import type { Database } from './api.ts';
-import { Connection, closedError, type Scope } from './connection.ts';
+import { Connection, type Scope } from './connection.ts';
+import { shrinkable } from './copies.ts';
 import { databaseOf } from './database.ts';
+import { abandon, DatabaseFile } from './database-file.ts';
 import { tableHashes } from './digest.ts';
+import { inlineDisk } from './disk.ts';
 import * as disk from './files.ts';
+import { isFull } from './health.ts';
 import * as open from './open-database.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
@@ -45,36 +43,32 @@ interface Blank {
 const blanks = new WeakMap<Versions, Blank>();
 const hashEnd = 2 ** 32;
 
-export class SqliteStore implements ServiceStore, OwnStore {
+export class SqliteStore implements ServiceStore {
   readonly isAtomic = true;
   readonly state: Database = databaseOf(() => this.#active);
   readonly methods: StoreMethods;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
   readonly #outcomes: Codec<unknown>;
-  /** Set when the store has first looked for its file. */
-  #setting: open.Setting | undefined;
-  #database: open.OpenDatabase | undefined;
+  readonly #file: DatabaseFile;
   /** The connection on which the application's code runs. */
   #active: Connection | undefined;
-  /** The header of the former state during a restore, and of the last one after a failure. */
-  #lastHeader: Header | undefined;
-  /** Why the file could not be opened, or that the store is closed. */
-  #failure: unknown;
   /** No entry up to this index is given to `applying` again. */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
+  #isStarting = true;
 
   constructor(versions: Versions, instance: Instance<object>, canSplit: boolean) {
     this.#versions = versions;
     this.#instance = instance;
+    this.#file = new DatabaseFile(versions, instance);
     this.#outcomes = outcomeCodec(versions.newest.definition.resultCodec ?? dataCodec);
     const isCompared = versions.all.every(({ definition }) => definition.compare !== false);
     this.methods = {
       concurrentSnapshots: true,
       recallsResults: true,
       appliedIndex: (settledIndex) => this.#durableIndex(settledIndex),
-      snapshot: () => this.#created().log.snapshot(),
+      snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
       tryVersion: (number) => this.#tryVersion(number),
       // Without keys, the node calls this only to empty the replica.
@@ -85,21 +79,21 @@ export class SqliteStore implements ServiceStore, OwnStore {
         stateOutline: (focus) => this.#described(focus),
       }),
     };
-    instance.store = this;
+    instance.store = this.#file;
   }
 
   get header(): Header {
     return (
-      this.#found()?.own.summary.header ?? this.#lastHeader ?? this.#blank().own.summary.header
+      this.#found()?.own.summary.header ?? this.#file.lastHeader ?? this.#blank().own.summary.header
     );
   }
 
   get timers(): TimerTable {
-    return (this.#found() ?? this.#blank()).own.timers;
+    return (this.#found()?.tables ?? this.#blank().own).timers;
   }
 
   get journal(): JournalTable {
-    return (this.#found() ?? this.#blank()).own.journal;
+    return (this.#found()?.tables ?? this.#blank().own).journal;
   }
 
   get splitObstacle(): string | undefined {
@@ -111,30 +105,16 @@ export class SqliteStore implements ServiceStore, OwnStore {
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,
   ): unknown[] | Promise<unknown[]> {
-    const database = this.#created();
-    const { own, log, files, connection } = database;
-    if (log.hold !== undefined) return log.hold.then(() => this.applying(entries, outcomeOf));
-    const known = files.isKept ? entries.filter(({ index }) => index <= own.summary.index) : [];
-    const outcomes = this.#recalled(own, known);
-    if (known.length === entries.length) return outcomes;
-    const results: StoredResult[] = [];
-    const apply = outlastingSearches(database, outcomeOf);
+    const apply = (): unknown[] | Promise<unknown[]> => {
+      const { hold } = this.#created().log;
+      return hold === undefined ? this.#applyBatch(entries, outcomeOf) : hold.then(apply);
+    };
     try {
-      open.begin(database);
-      for (const entry of entries.slice(known.length)) {
-        const outcome = apply(entry);
-        outcomes.push(outcome);
-        own.summary.index = entry.index;
-        if (files.isKept && outcome !== undefined)
-          results.push({ index: entry.index, bytes: this.#encoded(entry.index, outcome) });
-        if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
-        this.#areForeignKeysOff = false;
-      }
-      own.keepResults(results, this.#settledIndex);
-      open.commit(database);
-      return outcomes;
+      const outcomes = apply();
+      if (Array.isArray(outcomes)) return outcomes;
+      return outcomes.catch((error: unknown) => this.#file.retry(error, apply));
     } catch (error) {
-      throw abandon(connection, error);
+      return this.#file.retry(error, apply);
     }
   }
 
@@ -153,7 +133,12 @@ export class SqliteStore implements ServiceStore, OwnStore {
     this.#check();
     const { connection } =
       database !== undefined && this.header.version > 0 ? database : this.#blank();
-    return this.#within(connection, { role: 'query', sources: { timeMs } }, read);
+    try {
+      return this.#within(connection, { role: 'query', sources: { timeMs } }, read);
+    } catch (error) {
+      this.#file.noteFailure(connection);
+      throw error;
+    }
   }
 
   switchTo({ number }: Version, sources: Sources): void {
@@ -164,11 +149,38 @@ export class SqliteStore implements ServiceStore, OwnStore {
     open.switchVersion(database, number, sources);
   }
 
-  async close(): Promise<void> {
-    this.#failure ??= closedError();
-    const files = this.#setting?.files;
-    await this.#closeDatabase();
-    if (files?.isKept === false) await disk.removeDatabase(files);
+  #applyBatch(
+    entries: readonly CommittedEntry[],
+    outcomeOf: (entry: CommittedEntry) => unknown,
+  ): unknown[] {
+    const database = this.#created();
+    const { own, files, connection } = database;
+    const known = files.isKept ? entries.filter(({ index }) => index <= own.summary.index) : [];
+    const results: StoredResult[] = [];
+    try {
+      const outcomes = this.#recalled(own, known);
+      if (known.length === entries.length) return outcomes;
+      this.#areForeignKeysOff = false;
+      const apply = outlastingSearches(database, outcomeOf);
+      open.begin(database);
+      for (const entry of entries.slice(known.length)) {
+        const outcome = apply(entry);
+        // SQLite may have ended the transaction, after which a write would be committed alone.
+        connection.check();
+        outcomes.push(outcome);
+        own.summary.index = entry.index;
+        if (files.isKept && outcome !== undefined)
+          results.push({ index: entry.index, bytes: this.#encoded(entry.index, outcome) });
+        if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
+        this.#areForeignKeysOff = false;
+      }
+      own.keepResults(results, this.#settledIndex);
+      open.commit(database);
+      void database.upkeep.shrink();
+      return outcomes;
+    } catch (error) {
+      throw abandon(connection, error);
+    }
   }
 
   #within<Result>(connection: Connection, scope: Scope, run: () => Result): Result {
@@ -182,59 +194,15 @@ export class SqliteStore implements ServiceStore, OwnStore {
   }
 
   #check(): void {
-    if (this.#failure !== undefined) throw this.#failure as Error;
+    this.#file.check();
   }
 
-  /**
-   * The database, if there is a file. An error of opening it is kept for the methods that can fail.
-   */
-  #found(): open.OpenDatabase | undefined {
-    if (this.#setting !== undefined || this.#failure !== undefined) return this.#database;
-    const { home } = this.#instance;
-    if (home?.directory === undefined || home.logIds.length === 0) return undefined;
-    try {
-      const { path, scratchPath } = this.#settled().files;
-      if (existsSync(path)) this.#open();
-      disk.removeAtOnce(scratchPath);
-    } catch (error) {
-      this.#failure = error;
-    }
-    return this.#database;
+  #found(): ReturnType<DatabaseFile['found']> {
+    return this.#file.found();
   }
 
-  /** @throws APPLY_FAILED, NODE_CLOSED */
-  #created(): open.OpenDatabase {
-    const found = this.#found();
-    this.#check();
-    return found ?? this.#open();
-  }
-
-  #settled(): open.Setting {
-    const { home } = this.#instance;
-    if (this.#setting !== undefined) return this.#setting;
-    home?.stores.add(this);
-    this.#setting = {
-      versions: this.#versions,
-      files: disk.filesOf(this.#instance),
-      logId: home?.logIds[0] ?? '',
-      formerLogIds: home?.logIds ?? [],
-      giveWay: () => nextTurn(home?.clock ?? systemClock).then(() => this.#check()),
-    };
-    return this.#setting;
-  }
-
-  #open(): open.OpenDatabase {
-    const setting = this.#settled();
-    disk.makeDirectory(setting.files);
-    const database = open.openDatabase(setting);
-    this.#database = database;
-    this.#instance.home?.stores.add(this);
-    try {
-      open.prepare(database);
-    } catch (error) {
-      database.connection.failure = error as Error;
-    }
-    return database;
+  #created(): ReturnType<DatabaseFile['created']> {
+    return this.#file.created();
   }
 
   #blank(): Blank {
@@ -249,28 +217,59 @@ export class SqliteStore implements ServiceStore, OwnStore {
     return blank;
   }
 
-  async #closeDatabase(): Promise<void> {
-    const database = this.#database;
-    this.#lastHeader = database?.own.summary.header ?? this.#lastHeader;
-    this.#database = undefined;
-    await database?.log.close();
-  }
-
   async #durableIndex(settledIndex: LogIndex = 0): Promise<LogIndex> {
-    const database = this.#found();
-    this.#check();
     this.#settledIndex = settledIndex;
-    const index = database?.own.summary.index ?? 0;
-    await database?.log.sync();
-    return index;
+    // Only a start can afford to rewrite a large database.
+    if (this.#isStarting) await this.#found()?.upkeep.shrink(Number.POSITIVE_INFINITY);
+    this.#isStarting = false;
+    for (;;) {
+      const database = await this.#file.insist(() => this.#file.attached());
+      if (database === undefined) return 0;
+      const { index } = database.own.summary;
+      try {
+        await database.log.sync();
+      } catch (error) {
+        if (database !== this.#found()) continue;
+        this.#file.noteFailure(database.connection);
+        throw error;
+      }
+      // A log that was deleted meanwhile has made nothing durable.
+      if (database.log.isAttached()) return index;
+    }
   }
 
   async #tryVersion(number: number): Promise<void> {
     const { version } = this.header;
     if (version === 0 || version >= number) return;
+    while (this.#created().log.hold !== undefined) await this.#created().log.hold;
     const database = this.#created();
-    while (database.log.hold !== undefined) await database.log.hold;
-    open.tryVersion(database, number);
+    try {
+      open.tryVersion(database, number);
+    } catch (error) {
+      this.#file.noteFailure(database.connection);
+      if (database.connection.failure === undefined) database.log.dropUncommitted();
+      throw error;
+    }
+  }
+
+  /** @throws DISK_FULL, which like damage fails only this snapshot */
+  async *#snapshot(): AsyncGenerator<Uint8Array> {
+    const { log, files } = (await this.#file.attached()) ?? this.#created();
+    try {
+      yield* log.snapshot();
+    } catch (cause) {
+      const isRefused = isFull(cause, files);
+      if (isRefused || !log.isAttached()) {
+        const reason = isRefused ? 'its disk is full; make room' : 'its files have changed';
+        const message = `the database ${files.path} gave no snapshot: ${reason}, and try again`;
+        throw new FreeKommanderError(message, {
+          code: isRefused ? 'DISK_FULL' : 'PARTITION_BUSY',
+          cause,
+        });
+      }
+      this.#file.noteIfDamage(cause);
+      throw cause;
+    }
   }
 
   #recalled(own: OwnTables, entries: readonly CommittedEntry[]): unknown[] {
@@ -293,44 +292,43 @@ export class SqliteStore implements ServiceStore, OwnStore {
     }
   }
 
-  /** Removes the files, unless they belong to another log. */
-  async #remove(): Promise<open.Setting> {
-    const setting = this.#settled();
-    if (this.#database === undefined && existsSync(setting.files.path)) this.#open();
-    this.#check();
-    await this.#closeDatabase();
-    if (existsSync(dirname(setting.files.path))) await disk.removeDatabase(setting.files);
-    return setting;
-  }
-
   /** The old state goes first, so that the disk need not hold both. The snapshot is durable. */
   async #restore(data: SnapshotData): Promise<void> {
-    const setting = await this.#remove();
+    const insist: disk.Insisting = (step) => this.#file.insist(step);
+    const setting = await insist(() => this.#file.remove());
     const { files, logId } = setting;
-    const check = (): void => this.#check();
     try {
-      await disk.receive(files, data, check);
-      await open.withScratch(setting, (connection, { summary }) => {
-        checkStored(connection, this.#versions, summary.header.version);
-        summary.logId = logId;
-      });
-      await disk.install(files, check);
+      await disk.receive(files, data, insist);
+      await insist(() =>
+        open.withScratch(setting, (connection, { summary }) => {
+          checkStored(connection, this.#versions, summary.header.version);
+          summary.logId = logId;
+        }),
+      );
+      await disk.install(files, () => this.#check());
     } finally {
       await disk.removeScratch(files);
     }
-    check();
-    this.#open().connection.check();
+    await insist(() => this.#created().connection.check());
   }
 
   async *#snapshotRange(range: KeyRange): AsyncGenerator<Uint8Array> {
-    const database = this.#created();
-    database.connection.check();
+    const { files } = await this.#file.insist(() => this.#created());
     try {
-      await disk.removeScratch(database.files);
-      await open.writePart(database, range);
-      yield* disk.scratchPieces(database.files);
+      await this.#file.insist(async () => {
+        await disk.removeScratch(files);
+        await inlineDisk.run(files.scratchPath, ['PRAGMA synchronous = OFF', shrinkable]);
+        // The part is read through a connection of its own.
+        const database = (await this.#file.attached()) ?? this.#created();
+        await database.log
+          .reading(() => open.writePart(database, range))
+          .catch((error: unknown) => {
+            throw isFull(error, files) ? error : this.#file.noted(database.connection, error);
+          });
+      });
+      yield* disk.piecesAt(files, files.scratchPath);
     } finally {
-      await disk.removeScratch(database.files);
+      await disk.removeScratch(files);
     }
   }
 
@@ -339,28 +337,35 @@ export class SqliteStore implements ServiceStore, OwnStore {
       Required<StoreMethods>['restoreRange']
     >
   ): Promise<void> {
-    if (data === undefined && range.fromHash === 0 && range.endHash >= hashEnd) {
-      await this.#remove();
-      this.#lastHeader = undefined;
-      this.#instance.home?.stores.delete(this);
-      return;
-    }
-    const database = this.#created();
-    const { files, log, connection } = database;
+    const insist: disk.Insisting = (step) => this.#file.insist(step);
+    if (data === undefined && range.fromHash === 0 && range.endHash >= hashEnd)
+      return insist(() => this.#file.empty());
+    const { files } = await insist(() => this.#created());
     const change = { range, sourceIndex: data && sourceIndex, index, timestamp };
     try {
-      if (data !== undefined) await disk.receive(files, data, () => this.#check());
+      if (data !== undefined) await disk.receive(files, data, insist);
       // Queries wait, because they would see a part of the change.
-      this.#instance.restoring = log
-        .exclusively(() => open.changeRange(database, change))
-        .then(() => {
-          this.#instance.restoring = undefined;
-        });
+      this.#instance.restoring = insist(() => this.#changeRange(change)).then(() => {
+        this.#instance.restoring = undefined;
+      });
       await this.#instance.restoring;
-    } catch (error) {
-      throw abandon(connection, error);
     } finally {
       await disk.removeScratch(files);
+    }
+  }
+
+  async #changeRange(change: open.RangeChange): Promise<void> {
+    for (let isDone = false; !isDone; ) {
+      const database = this.#created();
+      isDone = await database.log.exclusively(async () => {
+        // The database was opened again while this change waited for its turn.
+        if (database !== this.#found()) return false;
+        await open.changeRange(database, change).catch((error: unknown) => {
+          throw abandon(database.connection, error);
+        });
+        void database.upkeep.shrink();
+        return true;
+      });
     }
   }
 
@@ -369,21 +374,19 @@ export class SqliteStore implements ServiceStore, OwnStore {
     const { connection, own } = this.#found() ?? this.#blank();
     this.#check();
     connection.check();
-    const hashes = yield* tableHashes(connection, open.tablesOf(this.#versions, own.summary));
+    let hashes: [string, string][];
+    try {
+      hashes = yield* tableHashes(connection, open.tablesOf(this.#versions, own.summary));
+    } catch (error) {
+      this.#file.noteIfDamage(error);
+      throw error;
+    }
     const described = { ...Object.fromEntries(hashes), _kommander_summary: own.summary.header };
     const states = tableStore<object>(true);
     yield* focus === undefined
       ? (states.digest(described) ?? [])
       : states.outline(described, decodeFocus(focus));
   }
-}
-
-/** Undoes the open transaction. The summary in memory is ahead then, so the connection fails. */
-function abandon(connection: Connection, error: unknown): unknown {
-  const failure = sqliteCodeOf(error) === undefined ? error : connection.fail(error);
-  connection.failure ??= asError(error);
-  if (connection.raw.isOpen && connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
-  return failure;
 }
 
 function lostResult(partitionId: number, index: LogIndex): Failure {

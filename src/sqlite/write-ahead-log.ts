@@ -2,37 +2,67 @@
 // checkpoints that copy it into the database's file, run off the event loop. While there is no
 // checkpoint, that file does not change, so a snapshot reads it beside the writes.
 
-import { closeSync, fstatSync, openSync } from 'node:fs';
+import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
+import { pathToFileURL } from 'node:url';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
-import { type Files, piecesOf, removeScratch, scratchPieces, syncNames } from './files.ts';
+import { checkPages, copyRowsTo, readerOf, shrinkable } from './copies.ts';
+import {
+  type Files,
+  freeBytesOf,
+  piecesAt,
+  piecesOf,
+  removeFile,
+  removeScratch,
+  syncNames,
+} from './files.ts';
+import { damageError, isDamage, isFull } from './health.ts';
 
 export const walLimits = {
   /** A checkpoint begins when the log has grown by this much. */
   usualBytes: 8_388_608,
-  /** Beyond this, entries wait for the checkpoint, and so for a snapshot that delays it. */
+  /** Beyond this, it is reported if another program keeps the checkpoints from ending. */
+  heldBytes: 67_108_864,
+  /** Beyond this, entries wait for a checkpoint during which the log has doubled. */
   bytesMax: 1_073_741_824,
+  /** They wait for a snapshot, which delays the checkpoint, only if the disk has less room. */
+  freeBytesMin: 1_073_741_824,
 };
+
+/** What the log tells its store, because no caller would hear of it. */
+export interface LogListener {
+  /** The connection has failed. */
+  failed(): void;
+  /** The log's file was deleted, so that `detach` is due. */
+  deleted(): void;
+  /** @param bytes of a log that another program keeps long; undefined when it is short again */
+  held(bytes: number | undefined): void;
+}
 
 /** The passes of a checkpoint that run beside the writes, until one has copied few pages. */
 const passesMax = 8;
 const fewPages = 512;
 
 /** The settings of every connection that writes to the log. */
-export function walSettings({ isKept }: Files): string[] {
+export function walSettings({ isKept, path }: Files): string[] {
+  const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
   return [
     'PRAGMA busy_timeout = 1000',
     // In this mode SQLite syncs only in checkpoints, and when the log begins anew.
     `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
+    // On macOS, a plain sync leaves the data in the cache of the disk.
+    'PRAGMA fullfsync = ON',
     `PRAGMA journal_size_limit = ${walLimits.usualBytes}`,
     'PRAGMA wal_autocheckpoint = 0',
+    ...(isNew ? [shrinkable] : []),
   ];
 }
 
 export class WriteAheadLog {
   /** Set while the connection must not write. It never rejects. */
   hold: Promise<unknown> | undefined;
+  listener: LogListener | undefined;
   readonly #files: Files;
   readonly #connection: Connection;
   /** Stays open with the connection: closing it would end this process's locks on the file. */
@@ -43,7 +73,13 @@ export class WriteAheadLog {
   #lastTurn: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
   #dueBytes: number = walLimits.usualBytes;
+  /** The size of the log when the running checkpoint began; undefined while none has the turn. */
+  #firstBytes: number | undefined;
+  /** The log's file has no commit beyond this. */
+  #committedBytes: number;
   #commitCount = 0;
+  #readingCount = 0;
+  #isClosed = false;
   #areNamesSynced = false;
   readonly #running = new Set<Promise<unknown>>();
 
@@ -52,20 +88,77 @@ export class WriteAheadLog {
     this.#connection = connection;
     this.#log = openSync(`${files.path}-wal`, 'r+');
     this.#file = openSync(files.path, 'r+');
+    this.#committedBytes = fstatSync(this.#log).size;
+  }
+
+  /** A number in the header of the database. */
+  pragma(name: 'freelist_count' | 'page_count' | 'page_size' | 'auto_vacuum'): number {
+    return this.#connection.own(`PRAGMA ${name}`).get()?.[name] as number;
+  }
+
+  fileBytes(): number {
+    return fstatSync(this.#file).size;
+  }
+
+  usedBytes(): number {
+    return (this.pragma('page_count') - this.pragma('freelist_count')) * this.pragma('page_size');
+  }
+
+  /**
+   * Whether both files still have their names; if not, the listener is told. A process loses its
+   * locks on a file by closing any descriptor of it, as after a copy. The next program that reads
+   * the database then takes itself for the last user, and deletes the log.
+   */
+  isAttached(): boolean {
+    const { path, isKept } = this.#files;
+    if (this.#isClosed || !isKept) return !this.#isClosed;
+    try {
+      if (!isAt(this.#file, path)) throw damageError('its file was deleted or replaced');
+      if (isAt(this.#log, `${path}-wal`)) return true;
+    } catch (error) {
+      this.#fail(error);
+      return false;
+    }
+    this.listener?.deleted();
+    return false;
   }
 
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
-    const { size } = fstatSync(this.#log);
-    if (size <= this.#dueBytes) return;
+    const { size, nlink } = fstatSync(this.#log);
+    this.#committedBytes = size;
+    if ((nlink === 0 && !this.isAttached()) || size <= this.#dueBytes) return;
+    const checkpointing = this.checkpoint();
+    if (size <= walLimits.bytesMax) return;
+    const isTooLong =
+      size > 2 * (this.#firstBytes ?? size) || freeBytesOf(this.#files) < walLimits.freeBytesMin;
+    if (isTooLong) this.#holdUntil(checkpointing);
+  }
+
+  /** Tries again to shorten a log that has outlasted its checkpoint, even without commits. */
+  checkpointIfLong(): void {
+    if (this.#dueBytes > walLimits.usualBytes) void this.checkpoint();
+  }
+
+  /** Never rejects. What a full disk or a deleted log has prevented, a later checkpoint does. */
+  checkpoint(): Promise<unknown> {
     this.#checkpointing ??= this.exclusively(() => this.#checkpoint())
-      .catch((error: unknown) => this.#connection.fail(error))
+      .catch((error: unknown) => {
+        if (this.#connection.failure !== undefined || !this.isAttached()) return;
+        if (!isFull(error, this.#files)) this.#fail(error);
+        else this.#dueBytes = fstatSync(this.#log).size + walLimits.usualBytes;
+      })
       .finally(() => {
         this.#checkpointing = undefined;
-        this.hold = undefined;
       });
-    if (size > walLimits.bytesMax) this.hold = this.#checkpointing;
+    return this.#checkpointing;
+  }
+
+  /** After a rollback, frees the room that SQLite would keep for later transactions. */
+  dropUncommitted(): void {
+    if (this.hold === undefined && fstatSync(this.#log).size > this.#committedBytes)
+      ftruncateSync(this.#log, this.#committedBytes);
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -85,33 +178,104 @@ export class WriteAheadLog {
     return work().finally(end);
   }
 
-  /** The database as a file. The connection must not write before the first piece is there. */
+  /** Runs `work`, which reads the database on a connection of its own. */
+  async reading(work: () => Promise<void>): Promise<void> {
+    this.#readingCount += 1;
+    await this.#track(work).finally(() => {
+      this.#readingCount -= 1;
+    });
+  }
+
+  /**
+   * The database as a file whose pages were checked. The connection must not write before the first
+   * piece is there.
+   */
   async *snapshot(): AsyncGenerator<Uint8Array> {
     const end = await this.#turn();
-    const { disk, scratchPath } = this.#files;
+    const files = this.#files;
+    const { disk, path, scratchPath, copyPath } = files;
     let isWhole = true;
+    let hasTurn = true;
+    const endTurn = async (): Promise<void> => {
+      if (!hasTurn) return;
+      hasTurn = false;
+      this.#unpin();
+      await (isWhole ? Promise.resolve() : removeScratch(files)).finally(end);
+    };
     try {
       isWhole = await this.#finishCheckpoint();
       const reader = this.#pin();
-      const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
-      if (isWhole) {
-        yield* piecesOf({ read }, this.#file);
+      yield new Uint8Array();
+      // Another program reads an older state, which the file must keep. The reader has ours.
+      if (!isWhole) await this.#track(() => loadSqlite().backup(reader, scratchPath));
+      // Opened in this way, the file is read without the log.
+      const source = isWhole ? `${pathToFileURL(path).href}?immutable=1` : scratchPath;
+      if (await this.#tryCopy(source)) {
+        await endTurn();
+        yield* piecesAt(files, copyPath);
         return;
       }
-      // Another program reads an older state, which the file must keep. The reader has ours.
-      yield new Uint8Array();
-      await this.#track(() => loadSqlite().backup(reader, scratchPath));
-      yield* scratchPieces(this.#files);
+      await this.#track(() => checkPages(readerOf(files).copy, isWhole ? path : scratchPath));
+      const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
+      yield* isWhole ? piecesOf({ read }, this.#file) : piecesAt(files, scratchPath);
     } finally {
-      this.#unpin();
-      await (isWhole ? Promise.resolve() : removeScratch(this.#files)).finally(end);
+      await endTurn();
+      await removeFile(files, copyPath);
     }
+  }
+
+  /** Replaces all pages by those of a copy that can shrink, in one transaction. Entries wait. */
+  rewrite(): Promise<void> {
+    const files = this.#files;
+    const { DatabaseSync, backup } = loadSqlite();
+    const work = async (): Promise<void> => {
+      if (!this.#hasRoomForCopies() || !this.isAttached()) throw new Error('it must be put off');
+      await copyRowsTo(files, {
+        source: files.path,
+        target: files.rewritePath,
+        isShrinkable: false,
+      });
+      this.#checkAttached();
+      const copy = new DatabaseSync(files.rewritePath);
+      await backup(copy, files.path, { rate: 4_096 }).finally(() => {
+        copy.close();
+        this.#committedBytes = fstatSync(this.#log).size;
+      });
+    };
+    return this.exclusively(() =>
+      this.#holding(async () => {
+        await removeFile(files, files.rewritePath);
+        await this.#track(work).finally(() => removeFile(files, files.rewritePath));
+      }),
+    );
+  }
+
+  /**
+   * Copies a deleted log into the database's file, through the one connection that still has it.
+   * Then closes all, and calls `reopen` at once. It does neither while another program reads an
+   * older state, which the file must keep.
+   */
+  detach(reopen: () => void): Promise<void> {
+    return this.exclusively(async () => {
+      while (this.#running.size > 0) await Promise.allSettled(this.#running);
+      this.#connection.check();
+      const row = this.#connection.raw.prepare('PRAGMA main.wal_checkpoint(PASSIVE)').get();
+      if (row?.busy !== 0 || row.log !== row.checkpointed) return;
+      this.#closeFiles();
+      reopen();
+    });
   }
 
   /** Closes the connection too. */
   async close(): Promise<void> {
     this.#connection.refuse();
     await Promise.allSettled(this.#running);
+    this.#closeFiles();
+  }
+
+  #closeFiles(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#reader?.close();
     this.#reader = undefined;
     this.#connection.close();
@@ -119,35 +283,91 @@ export class WriteAheadLog {
     closeSync(this.#file);
   }
 
+  #fail(error: unknown): void {
+    this.#connection.fail(error);
+    this.listener?.failed();
+  }
+
+  /** @returns false if the pages must be sent as they are, mostly for lack of room */
+  async #tryCopy(source: string): Promise<boolean> {
+    const files = this.#files;
+    await removeFile(files, files.copyPath);
+    this.#connection.check();
+    if (!this.#hasRoomForCopies()) return false;
+    const isShrinkable = this.pragma('auto_vacuum') > 0;
+    try {
+      await this.#track(() => copyRowsTo(files, { source, target: files.copyPath, isShrinkable }));
+      return true;
+    } catch (error) {
+      if (!isFull(error, files) && isDamage(error)) throw error;
+      await removeFile(files, files.copyPath);
+      return false;
+    }
+  }
+
+  /** The copy is written once more: to the store of snapshots, or to the log. */
+  #hasRoomForCopies(): boolean {
+    return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
+  }
+
+  #holding(work: () => Promise<void>): Promise<void> {
+    const working = work();
+    this.#holdUntil(Promise.allSettled([working]));
+    return working;
+  }
+
+  #holdUntil(end: Promise<unknown>): void {
+    const hold: Promise<unknown> = Promise.all([this.hold, end]).then(() => {
+      if (this.hold === hold) this.hold = undefined;
+    });
+    this.hold = hold;
+  }
+
   async #checkpoint(): Promise<void> {
+    this.#connection.check();
+    this.#firstBytes = fstatSync(this.#log).size;
+    try {
+      await this.#finishCheckpoint(await this.#copyBesideWrites());
+    } finally {
+      this.#unpin();
+      this.#firstBytes = undefined;
+    }
+  }
+
+  /** @returns false if another reader is known to keep the checkpoint from ending */
+  async #copyBesideWrites(): Promise<boolean> {
     let copiedPages = 0;
     for (let pass = 0; pass < passesMax; pass++) {
       const commitCount = this.#commitCount;
       // Without the reader, the next commit could begin the log anew, and sync on the event loop.
       this.#pin();
-      const { checkpointed } = await this.#copy([]);
+      const { log, checkpointed } = await this.#copy([]);
       // SQLite syncs the file only in the pass that reaches the end of the log.
       await this.#track(() => this.#files.disk.sync(this.#file));
       this.#unpin();
-      if (commitCount === this.#commitCount || checkpointed - copiedPages <= fewPages) break;
+      if (commitCount === this.#commitCount) return log === checkpointed;
+      if (checkpointed - copiedPages <= fewPages) break;
       copiedPages = checkpointed;
     }
-    await this.#finishCheckpoint();
+    return true;
   }
 
   /** Copies the rest while the writes wait. @returns whether the file has all commits */
-  async #finishCheckpoint(): Promise<boolean> {
+  async #finishCheckpoint(mayEnd = true): Promise<boolean> {
     const { promise: hold, resolve } = Promise.withResolvers<void>();
+    const wasReading = this.#readingCount > 0;
     try {
       // This write changes nothing, but begins the log anew.
-      const { busy, log, checkpointed } = await this.#copy(['PRAGMA user_version = 0'], () => {
-        this.hold ??= hold;
-      });
+      const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
+      const { busy, log, checkpointed } = await this.#copy(write, () => this.#holdUntil(hold));
       const { size } = fstatSync(this.#log);
+      const isWhole = busy === 0 && log === checkpointed;
       this.#dueBytes = walLimits.usualBytes + (size > walLimits.usualBytes ? size : 0);
-      return busy === 0 && log === checkpointed;
+      if (size <= walLimits.heldBytes) this.listener?.held(undefined);
+      else if (!isWhole && !wasReading && this.#readingCount === 0) this.listener?.held(size);
+      return isWhole;
     } finally {
-      if (this.hold === hold) this.hold = undefined;
+      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#log).size;
       resolve();
     }
   }
@@ -159,15 +379,28 @@ export class WriteAheadLog {
     const { disk, path } = this.#files;
     const settings = walSettings(this.#files);
     const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...then];
-    const rows = await this.#track(() => disk.run(path, statements, onTurn));
+    const begin = (): void => {
+      this.#checkAttached();
+      onTurn?.();
+    };
+    const rows = await this.#track(() => {
+      const logInode = fstatSync(this.#log, { bigint: true }).ino;
+      return disk.run(path, statements, { onTurn: begin, logInode });
+    });
     return rows[settings.length] as never;
   }
 
   #pin(): DatabaseSync {
-    this.#connection.check();
+    this.#checkAttached();
     this.#reader ??= new (loadSqlite().DatabaseSync)(this.#files.path);
     this.#reader.exec('PRAGMA busy_timeout = 1000; BEGIN; PRAGMA user_version');
     return this.#reader;
+  }
+
+  /** A new connection would create another log, and take it for the one that is deleted. */
+  #checkAttached(): void {
+    this.#connection.check();
+    if (!this.isAttached()) throw new Error('its write-ahead log was deleted');
   }
 
   #unpin(): void {
@@ -192,4 +425,9 @@ export class WriteAheadLog {
     this.#connection.check();
     return result;
   }
+}
+
+function isAt(descriptor: number, path: string): boolean {
+  const named = statSync(path, { bigint: true, throwIfNoEntry: false });
+  return named?.ino === fstatSync(descriptor, { bigint: true }).ino;
 }

@@ -54,6 +54,33 @@ export interface StoreHome {
   readonly logIds: string[];
   /** The stores that may have open files. */
   readonly stores: Set<OwnStore>;
+  /**
+   * Tells the node a store's worst trouble, or that it has none any more. A store calls this before
+   * it throws the error of that trouble. The node sets it before any store is used.
+   */
+  onTrouble?: (partitionId: PartitionId, trouble: StoreTrouble | undefined) => void;
+}
+
+/** From the worst to the mildest. */
+export const troubleKinds = [
+  // The store can do nothing any more, and another replica's state would not help.
+  'failed',
+  // The store is damaged, and takes nothing but a restore.
+  'unusable',
+  // The store is damaged where no entry or query has looked yet. It gives no snapshots.
+  'damaged',
+  // The store waits for room on its disk.
+  'full',
+  // Another program keeps the store's files from shrinking.
+  'held',
+  // A file was deleted a short time ago, and the store has mended that.
+  'reopened',
+] as const;
+
+/** What is wrong with a store. */
+export interface StoreTrouble {
+  readonly kind: (typeof troubleKinds)[number];
+  readonly message: string;
 }
 
 /** The file of a partition in `stateDirectory`. The names of its companions begin with this one. */

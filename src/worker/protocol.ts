@@ -35,7 +35,7 @@ import type {
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
-import type { ApplyBug } from '../typed/instance.ts';
+import type { ApplyBug, StoreTrouble } from '../typed/instance.ts';
 import type { CallbackId, Channel, ChannelEnd } from './channel.ts';
 import type { FlatEntries } from './entries.ts';
 import type { Sink, Source } from './streams.ts';
@@ -137,6 +137,7 @@ export interface ThreadHandlers {
   listen(name: keyof NodeEvents, isWanted: boolean): void;
   wantDurations(isWanted: boolean): void;
   applyBug(bug: ApplyBug): void;
+  storeTrouble(id: PartitionId, trouble: StoreTrouble | undefined): void;
   discovered(nodes: readonly DiscoveredNode[]): void;
 }
 

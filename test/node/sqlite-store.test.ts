@@ -12,6 +12,7 @@ import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { resultLimits } from '../../src/sqlite/own-tables.ts';
 import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
 import { bytesOfSnapshot, joined, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
 import { resultOf } from '../../src/typed/commands/outcome.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
@@ -82,11 +83,15 @@ test('the write-ahead log stays within its bound, for which entries wait at last
   }
   const snapshot = await piecesOf(replica);
   await snapshot.next();
-  await replica.write(add(400_000));
+  // A snapshot makes no entry wait while the disk has room.
+  for (let at = 0; at < 3; at++)
+    assert.ok(Array.isArray(replica.machine.apply([replica.entry(add(400_000))])));
+  using _scarce = lowered(walLimits, { freeBytesMin: Number.POSITIVE_INFINITY });
+  await replica.write(add(1));
   const waiting = replica.machine.apply([replica.entry(add(1))]);
   assert.ok(waiting instanceof Promise);
   await snapshot.return(undefined);
-  assert.deepEqual(await waiting, [32]);
+  assert.deepEqual(await waiting, [35]);
 });
 
 test('results are kept until they are settled, or beyond their bound', async () => {
@@ -135,7 +140,7 @@ test('a digest shows a different write beyond the rows that it reads, unless tha
   assert.equal(await digests(undone), 1);
 });
 
-test('a full disk stops the replica, even if the command catches the error', async (t) => {
+test('a batch waits for room on a full disk, even if the command catches the error', async (t) => {
   const directory = newDirectory();
   const { prototype } = loadSqlite().DatabaseSync;
   const opening = t.mock.method(prototype, 'exec');
@@ -144,17 +149,22 @@ test('a full disk stops the replica, even if the command catches the error', asy
   const connection = opening.mock.calls.findLast(({ arguments: [sql] }) => sql?.includes('= WAL'));
   assert.ok(connection);
   (connection.this as typeof prototype).exec('PRAGMA max_page_count = 30');
-  const careless = (db: Database): void => assert.throws(() => add(1_000_000)(db));
-  const failure = { code: 'APPLY_FAILED', message: /disk is full/ };
-  await assert.rejects(
-    async () => replica.machine.apply([replica.entry(add(1)), replica.entry(careless)]),
-    failure,
-  );
-  await assert.rejects(replica.read(count), failure);
-  await assert.rejects(async () => replica.machine.appliedIndex(), failure);
+  const careless = (db: Database): unknown => {
+    try {
+      return add(1_000_000)(db);
+    } catch {
+      return 'caught';
+    }
+  };
+  const waiting = replica.machine.apply([replica.entry(add(1)), replica.entry(careless)]);
+  assert.ok(waiting instanceof Promise);
+  assert.deepEqual([await replica.read(count), await replica.machine.appliedIndex()], [1, 1]);
+  (connection.this as typeof prototype).exec('PRAGMA max_page_count = 1000');
+  const alive = systemClock.keepAlive?.();
+  assert.deepEqual(await waiting.finally(() => alive?.cancel()), [2, 3]);
   await replica[Symbol.asyncDispose]();
   await using restarted = sqliteReplica(machine, directory);
-  assert.deepEqual([await restarted.machine.appliedIndex(), await restarted.read(count)], [1, 1]);
+  assert.deepEqual([await restarted.machine.appliedIndex(), await restarted.read(count)], [3, 3]);
 });
 
 test('a damaged file, and a schema that was changed in place, are reported', async () => {

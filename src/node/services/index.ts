@@ -1,6 +1,7 @@
 // What `services` offers: the methods of the public node, and what the wiring drives.
 
 export { backUp } from './backup/backup.ts';
+export { tickHealing } from './comparison/healing.ts';
 export { rebuild } from './comparison/rebuilding.ts';
 export { verify } from './comparison/verifying.ts';
 export { noteBug } from './diagnosis/bugs.ts';

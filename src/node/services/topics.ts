@@ -3,6 +3,7 @@
 import type { Topic } from '../peers/index.ts';
 import { backupTopics } from './backup/remote-copies.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
+import { storesTopic } from './diagnosis/store-rules.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';
 import { replicaQueryTopic } from './routing/replica-query.ts';
 import { ticketsTopic } from './sessions/tickets.ts';
@@ -14,6 +15,7 @@ export const serviceTopics: readonly Topic<unknown, unknown, Services>[] = [
   replicaQueryTopic,
   rebuildTopic,
   upgradeTopic,
+  storesTopic,
   ...diagnosisTopics,
   ...backupTopics,
 ];

@@ -30,6 +30,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const thread = new Thread(options);
   const { channel } = thread;
   const machines = new Machines(settings, events, (bug) => channel.tell('applyBug', bug));
+  settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
   channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(channel),
     ping() {},

@@ -64,20 +64,25 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
-      channel.serve<'applyBug'>({ applyBug: (bug) => noteBug(built.services, bug) });
+      channel.serve<'applyBug' | 'storeTrouble'>({
+        applyBug: (bug) => noteBug(built.services, bug),
+        storeTrouble: (...given) => built.settings.storeHome.onTrouble?.(...given),
+      });
     },
   );
   const node = nodeOf(host);
-  channel.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug'>>({
-    ...callHandlers({ channel, host, node, standIns }),
-    ...newsHandlers(channel, host, leaderNews),
-    ...holdHandlers(node),
-    ask: (name, given): unknown => Reflect.apply(node[name], node, given),
-    stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
-    picture: () => pictureOf(host, node),
-    listen: (name, isWanted) => notices.listen(host, name, isWanted),
-    wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
-  });
+  channel.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug' | 'storeTrouble'>>(
+    {
+      ...callHandlers({ channel, host, node, standIns }),
+      ...newsHandlers(channel, host, leaderNews),
+      ...holdHandlers(node),
+      ask: (name, given): unknown => Reflect.apply(node[name], node, given),
+      stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
+      picture: () => pictureOf(host, node),
+      listen: (name, isWanted) => notices.listen(host, name, isWanted),
+      wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
+    },
+  );
   // Registers the application's listeners again, behind those of `newsHandlers`, so that they find
   // the copies of map and leaders up to date.
   for (const name of options.eventNames) {

@@ -43,12 +43,14 @@ import { endSnapshotHold } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { firstRangeState, noteRange } from '../state/ranges.ts';
+import { endStoreTrouble } from '../store-troubles.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
 import { dropUnits, putBack, takeUnit, withBacklog } from '../units/queue.ts';
 import { enterStage, resumeAfter } from '../units/stages.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
+import { skipUnit, usesStore } from './skipping.ts';
 import { trimCache } from './tail-cache.ts';
 
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
@@ -61,11 +63,37 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
     if (work === undefined) {
       const unit = takeUnit(partition);
       if (unit === undefined) return;
-      work = execute(replicas, partition, unit);
+      work = executeOrSkip(replicas, partition, unit);
     }
     if (work === undefined) continue;
     enterStage(applying, stage);
     void resumeAfter(replicas, partition, work);
+  }
+}
+
+/** The store may turn out to be unusable during the unit, whose entries are then skipped too. */
+function executeOrSkip(
+  replicas: Replicas,
+  partition: Partition,
+  taken: ApplyUnit,
+): Promise<void> | undefined {
+  if (partition.ranging.applied.isEmptied && needsState(taken)) return undefined;
+  const unit: ApplyUnit =
+    taken.kind === 'entries'
+      ? { kind: 'entries', entries: nextBatch(replicas, partition, taken.entries) }
+      : taken;
+  if (partition.machine?.recallsResults !== true || !usesStore(unit))
+    return execute(replicas, partition, unit);
+  const skip = (error?: unknown): undefined => {
+    if (!isUnusable(partition) || partition.stopped !== undefined) throw error;
+    const index = skipUnit(replicas, partition, unit);
+    if (index !== undefined) noteApplied(replicas, partition, index);
+  };
+  if (isUnusable(partition)) return skip();
+  try {
+    return execute(replicas, partition, unit)?.catch(skip);
+  } catch (error) {
+    return skip(error);
   }
 }
 
@@ -74,10 +102,9 @@ function execute(
   partition: Partition,
   unit: ApplyUnit,
 ): Promise<void> | undefined {
-  if (partition.ranging.applied.isEmptied && needsState(unit)) return undefined;
   switch (unit.kind) {
     case 'entries':
-      return applyEntries(replicas, partition, nextBatch(replicas, partition, unit.entries));
+      return applyEntries(replicas, partition, unit.entries);
     case 'empty':
       finish(replicas, partition, [unit.entry], undefined);
       replicas.owner.onTermBegun(partition);
@@ -236,6 +263,7 @@ export async function restoreApplied(
   if (ranging.copying !== undefined) await ranging.copying;
   const { stage } = applying;
   enterStage(applying, 'restoring');
+  endStoreTrouble(replicas, partition);
   noteRange(ranging, descriptorOf(data)?.range ?? firstRangeState, index);
   await restoreState(replicas, partition, snapshot);
   enterStage(applying, stage);

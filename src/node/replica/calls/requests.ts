@@ -26,8 +26,9 @@ import {
   submitReadAt,
 } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
+import { damageOf } from '../store-troubles.ts';
 import type { Read } from './arguments.ts';
 
 export interface RoutedRead extends Read {
@@ -152,7 +153,13 @@ export async function queryHere(
   return readAndUse(replicas, partition, read, async ({ index, term }) => ({
     index,
     term,
-    answer: await answerOf(machine, query, read.signal),
+    answer: await answerOf(machine, query, read.signal).catch((error: unknown) => {
+      // The query has met a failure of this replica, which is no fault of its caller.
+      if (partition.stopped !== undefined && partition.trouble !== undefined)
+        throw withoutEffect(partition.stopped);
+      if (!isUnusable(partition)) throw error;
+      throw read.mayMove === true ? notLeader(replicas, partition) : damageOf(partition);
+    }),
   }));
 }
 

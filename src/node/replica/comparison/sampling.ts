@@ -25,7 +25,7 @@ import { turnMsMax } from '../snapshots/writing.ts';
 import type { Pause } from '../state/apply.ts';
 import { comparisonsOf, type Sample, type Sampling } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isDamaged, type Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
 
 /** A state is small if the pieces of its digest have at most this many bytes. */
@@ -144,6 +144,7 @@ interface Taking extends SampleRequest {
 /** Never rejects: a state machine that cannot give a digest may still apply entries. */
 async function take(replicas: Replicas, partition: Partition, request: Taking): Promise<Sample> {
   const { machine } = partition;
+  if (isDamaged(partition)) return refused('its database is damaged');
   let endCapture: (() => void) | undefined;
   const known = comparisonsOf(replicas.comparisons, partition.id);
   replicas.comparisons.samplingCount += 1;
@@ -161,7 +162,7 @@ async function take(replicas: Replicas, partition: Partition, request: Taking): 
   } catch (thrown) {
     const error = thrown instanceof StateStreamError ? thrown.cause : thrown;
     const reason = messageText(error);
-    if (request.focus !== undefined) return refused(reason);
+    if (request.focus !== undefined || isDamaged(partition)) return refused(reason);
     const fields = { partitionId: partition.id, index: request.index, error };
     if (known.failure !== reason)
       observeMassEvent(replicas, { level: 'error', name: 'digest-failed', fields });

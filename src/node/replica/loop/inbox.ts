@@ -16,7 +16,7 @@ import {
 import { handleSnapshotProgress } from '../snapshots/sending.ts';
 import { handleSnapshotPieceRequest } from '../snapshots/serving.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
@@ -95,6 +95,9 @@ function receiveMessage(
 /** Whether the store has room for what the message would write. Raft repeats dropped messages. */
 function canTake(replicas: Replicas, partition: Partition, message: PeerMessage): boolean {
   if (isQueueFull(replicas, partition)) return false;
+  // A replica that cannot apply entries would have to hand the leadership back.
+  if (message.type === 'timeoutNow' && partition.trouble?.kind === 'full') return false;
+  if (message.type === 'timeoutNow' && isUnusable(partition)) return false;
   return !isDiskFull(replicas) || !needsStorage(message);
 }
 

@@ -2,7 +2,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { readmissionAdvice } from '../../../base/wording.ts';
-import type { Snapshot } from '../../../raft/types.ts';
+import type { LogIndex, Snapshot } from '../../../raft/types.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import {
   descriptorOf,
@@ -21,7 +21,8 @@ import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
+import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
 import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
@@ -139,12 +140,19 @@ export async function restoreBase(
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
-  const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
+  const neededIndex = descriptor?.machineIndex ?? 0;
+  let durableIndex: LogIndex | undefined;
+  try {
+    if (machine !== undefined) durableIndex = await durableIndexOf(partition, machine);
+  } catch (error) {
+    if (partition.stopped !== undefined && isUnusable(partition)) throw partition.stopped;
+    if (!isUnusable(partition)) throw error;
+    return noteMachineAt(partition, neededIndex);
+  }
   // The index of the machine's own store does not show which ranges it has given or taken; only the
   // lost log did.
   if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
-  const neededIndex = descriptor?.machineIndex ?? 0;
   // The machine's own store may lack the snapshot although its index is that of the snapshot. A
   // store keeps its index when it is emptied because its replica moved away, and the index of a
   // rebuilt store does not tell the old state from the new one.
@@ -157,6 +165,12 @@ export async function restoreBase(
   }
   if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
+  const isOfService = machine?.agenda !== undefined && machine.recallsResults === true;
+  if (isOfService && durableIndex !== undefined && hasOtherVoter(partition)) {
+    const message = `the database of partition ${partition.id} ends at entry ${durableIndex}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
+    noteMachineAt(partition, neededIndex);
+    return noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });
+  }
   throw new KommanderError(
     `the log of partition ${partition.id} starts after entry ${neededIndex}, but ${durableIndex === undefined ? 'its state machine has no store of its own' : `the state machine's store ends at entry ${durableIndex}`}: the store was lost or replaced; restore it, or replace the node`,
     { code: 'APPLY_FAILED', details: { partitionId: partition.id, index: neededIndex } },

@@ -6,7 +6,7 @@
 // replicas.
 
 import { must } from '../../../base/assert.ts';
-import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isKommanderError, type KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { isCaptured } from '../../../ports/state-machine.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -29,9 +29,10 @@ import { machineFailed } from '../machine-failed.ts';
 import { captureState } from '../memory/capturing.ts';
 import { isNeededBySplit } from '../ranges/in-memory.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isDamaged, type Partition } from '../state/partition.ts';
 import type { SnapshotWait } from '../state/snapshots.ts';
 import { enqueueBase } from '../storage/queue.ts';
+import { damageOf } from '../store-troubles.ts';
 import { markDirty } from '../turns.ts';
 import { enqueueUnit } from '../units/queue.ts';
 import { allowCompaction } from './retention.ts';
@@ -147,7 +148,9 @@ async function produceState(
     stream = await openStateStream(source);
   } catch (error) {
     endCapture?.();
-    done(undefined);
+    const refusal = refusalIn(replicas, partition, place, error);
+    done(refusal);
+    if (refusal !== undefined) return;
     throw snapshotFailed(partition, place, error);
   }
   let failure: KommanderError | undefined;
@@ -171,6 +174,24 @@ export function trackWork({ snapshots }: Replicas, work: Promise<void>): void {
   const forget = (): boolean => snapshots.work.delete(work);
   snapshots.work.add(work);
   work.then(forget, forget);
+}
+
+/** The error, if the store of a service gives no snapshot now, but its replica can go on. */
+function refusalIn(
+  replicas: Replicas,
+  partition: Partition,
+  { index }: Place,
+  thrown: unknown,
+): KommanderError | undefined {
+  const cause = thrown instanceof StateStreamError ? thrown.cause : thrown;
+  const isPassing =
+    partition.machine?.recallsResults === true &&
+    (isKommanderError(cause, 'DISK_FULL') || isKommanderError(cause, 'PARTITION_BUSY'));
+  const error = isDamaged(partition) ? damageOf(partition) : isPassing ? cause : undefined;
+  const fields = { partitionId: partition.id, index, error };
+  if (error !== undefined)
+    replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+  return error;
 }
 
 function snapshotFailed(partition: Partition, { index }: Place, error: unknown): KommanderError {
@@ -199,7 +220,11 @@ export async function store(
     source.use({ index, term, confState, data });
     return undefined;
   } catch (error) {
-    if (error instanceof StateStreamError) throw snapshotFailed(partition, place, error);
+    if (error instanceof StateStreamError) {
+      const refusal = refusalIn(replicas, partition, place, error);
+      if (refusal !== undefined) return refusal;
+      throw snapshotFailed(partition, place, error);
+    }
     if (!isStoreFailure(error)) throw error;
     const fields = { partitionId: partition.id, index: place.index, error };
     replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
@@ -281,6 +306,7 @@ export function wantSnapshot(
 ): void {
   const { machine } = partition;
   if (machine?.snapshot === undefined || partition.snapshots.taking !== undefined) return;
+  if (isDamaged(partition)) return;
   if (why === 'peer' && nowMs(replicas) < partition.snapshots.forPeerNotBeforeMs) return;
   if (partition.applying.units.some((unit) => unit.kind === 'snapshot')) return;
   enqueueUnit(replicas, partition, { kind: 'snapshot', why });

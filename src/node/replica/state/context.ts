@@ -67,6 +67,14 @@ interface CrashReports {
   count: number;
 }
 
+/** @owner replica/store-troubles */
+interface Stores {
+  /** The partitions that have a `trouble`. */
+  readonly troubled: Set<Partition>;
+  /** Set while the node starts. */
+  failStart: ((error: Error) => void) | undefined;
+}
+
 export interface Replicas extends Shared {
   readonly peers: Peers;
   readonly owner: ReplicaOwner;
@@ -97,6 +105,7 @@ export interface Replicas extends Shared {
   readonly massEvents: Map<string, number>;
   readonly stall: Stall<Partition>;
   readonly crashReports: CrashReports;
+  readonly stores: Stores;
 }
 
 export function newReplicas(
@@ -125,6 +134,7 @@ export function newReplicas(
     massEvents: new Map(),
     stall: { sinceMs: undefined, reported: new Set(), offers: new Map() },
     crashReports: { count: 0 },
+    stores: { troubled: new Set(), failStart: undefined },
   };
 }
 

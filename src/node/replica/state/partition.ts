@@ -16,6 +16,7 @@ import {
   type ReplicaId,
   type Snapshot,
 } from '../../../raft/types.ts';
+import type { StoreTrouble } from '../../../typed/instance.ts';
 import type { Gaps, NodeSettings, SnapshotDescriptor } from '../../shared/index.ts';
 import { machinePart, partOf } from '../../shared/index.ts';
 import type { Versioning } from './agenda.ts';
@@ -76,6 +77,8 @@ export interface Partition {
   versioning: Versioning | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */
   stopped: KommanderError | undefined;
+  /** What is wrong with the store of the machine. @owner replica/store-troubles */
+  trouble: StoreTrouble | undefined;
 }
 
 /** Read-index requests that may wait in the core. */
@@ -147,6 +150,7 @@ export function openPartition(options: {
     id: stored.partitionId,
     raft,
     stopped: undefined,
+    trouble: undefined,
     listedIn: 0,
     pace: undefined,
     pages: options.log.pages,
@@ -210,6 +214,21 @@ export function hasReplica(partition: Partition): boolean {
 /** Whether this node has a replica of the partition, and that replica has not stopped. */
 export function isRunning(partition: Partition): boolean {
   return partition.stopped === undefined && hasReplica(partition);
+}
+
+/** Whether the machine has no state that may be read or changed, until it is restored. */
+export function isUnusable({ trouble }: Pick<Partition, 'trouble'>): boolean {
+  return trouble?.kind === 'unusable';
+}
+
+/** Whether the store of the machine must be replaced, although it may still be usable. */
+export function isDamaged({ trouble }: Pick<Partition, 'trouble'>): boolean {
+  return trouble?.kind === 'unusable' || trouble?.kind === 'damaged';
+}
+
+/** Whether the partition can go on without the state of this replica. */
+export function hasOtherVoter({ raft }: Partition): boolean {
+  return raft.confState.voters.some((id) => id !== raft.id);
 }
 
 /**

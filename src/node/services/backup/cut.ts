@@ -8,7 +8,15 @@ import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition
 import type { PartitionId } from '../../../ports/wal.ts';
 import { refreshMap } from '../../control/index.ts';
 import { backOff, earlierMember, retry, retryOn } from '../../peers/index.ts';
-import { hasReplica, partitionOf } from '../../replica/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  damageOf,
+  hasOtherVoter,
+  hasReplica,
+  isDamaged,
+  partitionOf,
+} from '../../replica/index.ts';
+import { checkOpen } from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import {
   type BackupWork,
@@ -30,6 +38,10 @@ const snapshotsMax = 2;
  * timeouts.
  */
 const roundsMax = 128;
+/** Copies that may fail for a damaged store before the backup does. */
+const damagesMax = 16;
+/** Pauses without a running rebuild after which a backup gives up on a damaged replica. */
+const idlePausesMax = 32;
 
 interface Source extends VersionedRange, CaughtUp {
   copy: HeldCopy | undefined;
@@ -42,6 +54,7 @@ export interface Cut extends BackupWork {
   system: CaughtUp;
   /** Invariant: each source has the version that its range has in `map`. */
   readonly sources: Map<PartitionId, Source>;
+  damageCount: number;
 }
 
 /**
@@ -49,7 +62,7 @@ export interface Cut extends BackupWork {
  * yet.
  */
 export async function beginCut(work: BackupWork): Promise<Cut> {
-  const cut: Cut = { ...work, ...(await readMap(work)), sources: new Map() };
+  const cut: Cut = { ...work, ...(await readMap(work)), sources: new Map(), damageCount: 0 };
   await complete(cut, () => findSources(cut));
   return cut;
 }
@@ -130,8 +143,10 @@ function findSources(cut: Cut): Promise<void> {
 
 const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE');
 
-function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
+async function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
+  const own = services.replicas.partitions.get(range.partitionId);
+  if (own !== undefined && hasReplica(own) && isDamaged(own)) await awaitRebuild(work, own);
   const attempt = async (): Promise<CaughtUp> => {
     const mayCopyRemotely =
       services.cluster.map.version > 0 || earlierMember(services.peers, 'map') === undefined;
@@ -139,7 +154,18 @@ function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
       return catchUpThere(work, range);
     return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };
   };
-  return retry(services.peers, stepLimits(work), whenLeaderless, attempt);
+  return await retry(services.peers, stepLimits(work), whenLeaderless, attempt);
+}
+
+/** A peer holds one copy for this node, which the rebuild needs. @throws APPLY_FAILED */
+async function awaitRebuild({ services, signal }: BackupWork, partition: Partition): Promise<void> {
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
+  for (let count = 0; isDamaged(partition); ) {
+    checkOpen(services);
+    if (count === idlePausesMax || !hasOtherVoter(partition)) throw damageOf(partition);
+    if (services.rebuilding.size === 0) count += 1;
+    await backOff(services.peers, limits, idlePausesMax);
+  }
 }
 
 async function hold(cut: Cut, source: Source): Promise<HeldCopy> {
@@ -160,13 +186,23 @@ async function forEach<Range extends VersionedRange>(
   const errors: unknown[] = [];
   const attempt = (range: Range): Promise<void> =>
     work(range).catch((error: unknown) => {
-      if (isOutdated(error)) dropSource(cut, range.partitionId);
+      // The next round finds a rebuilt replica here, or another leader.
+      const isOfDamage =
+        isKommanderError(error, 'APPLY_FAILED') &&
+        cut.damageCount++ < damagesMax &&
+        hasPeers(cut, range);
+      if (isOutdated(error) || isOfDamage) dropSource(cut, range.partitionId);
       else errors.push(error);
     });
   for (let at = 0; at < ranges.length; at += countMax) {
     await Promise.all(ranges.slice(at, at + countMax).map(attempt));
     if (errors.length > 0) throw errors[0];
   }
+}
+
+function hasPeers({ services }: BackupWork, { partitionId }: VersionedRange): boolean {
+  const partition = services.replicas.partitions.get(partitionId);
+  return partition !== undefined && (!hasReplica(partition) || hasOtherVoter(partition));
 }
 
 function isOutdated(error: unknown): boolean {

@@ -11,10 +11,12 @@ import type { LogIndex, Snapshot } from '../../../raft/types.ts';
 import { backOff } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
+  damageOf,
   endSnapshotHold,
   firstRangeState,
   holdLog,
   isAtVersion,
+  isDamaged,
   openStored,
   partitionMoved,
   partitionOf,
@@ -88,6 +90,7 @@ function checkHas(
 ): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
   checkOpen(services);
+  if (isDamaged(partition)) throw damageOf(partition);
   // After a restart, the replica may have applied less than it has told a peer.
   if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
     throw partitionMoved(partition.id);

@@ -42,7 +42,7 @@ import type { Services } from '../state/context.ts';
 import { verifyOne } from './verifying.ts';
 
 /** The default time: the state may have many gigabytes. */
-const rebuildMsMax = 600_000;
+export const rebuildMsMax = 600_000;
 
 interface RebuildRequest {
   readonly partitionId: PartitionId;
@@ -120,23 +120,29 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex, Services> = {
     isRenewing: flag,
   }),
   response: whole,
-  async answer(services, { partitionId, from, timeoutMs, isRenewing }) {
-    const partition = partitionOf(services.replicas, partitionId);
-    if (services.rebuilding.has(partitionId)) throw busy(partition, 'it is being rebuilt already');
-    checkRebuildable(services, partition, from);
-    const ending = new AbortController();
-    const timer = services.settings.clock.setTimer(timeoutMs, () => ending.abort());
-    services.rebuilding.add(partitionId);
-    try {
-      const work = { services, partition, from, signal: ending.signal };
-      if (isRenewing) await writeCheckpoint(work);
-      return await rebuildHere(work);
-    } finally {
-      services.rebuilding.delete(partitionId);
-      timer.cancel();
-    }
-  },
+  answer: (services, request) => rebuildFrom(services, request),
 };
+
+/** Rebuilds this node's replica. @returns the index of the copy */
+export async function rebuildFrom(
+  services: Services,
+  { partitionId, from, timeoutMs, isRenewing }: RebuildRequest,
+): Promise<LogIndex> {
+  const partition = partitionOf(services.replicas, partitionId);
+  if (services.rebuilding.has(partitionId)) throw busy(partition, 'it is being rebuilt already');
+  checkRebuildable(services, partition, from);
+  const ending = new AbortController();
+  const timer = services.settings.clock.setTimer(timeoutMs, () => ending.abort());
+  services.rebuilding.add(partitionId);
+  try {
+    const work = { services, partition, from, signal: ending.signal };
+    if (isRenewing) await writeCheckpoint(work);
+    return await rebuildHere(work);
+  } finally {
+    services.rebuilding.delete(partitionId);
+    timer.cancel();
+  }
+}
 
 function checkRebuildable(services: Services, partition: Partition, from: NodeId): void {
   const { id: partitionId, machine } = partition;

@@ -9,16 +9,18 @@ import { inquiryObstacle, otherMembers, readPeerClocks, tryInquire } from '../..
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
-import type { Facts } from './facts.ts';
+import type { Facts, StoreReport } from './facts.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
+import { storeReports, storesTopic } from './store-rules.ts';
 import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
 
 /** @param partitionId undefined: all partitions */
 export async function collectFacts(services: Services, partitionId?: PartitionId): Promise<Facts> {
   const peers = otherMembers(services.peers);
   const reports = new Map<NodeId, NodeReport>();
+  const stores = new Map<NodeId, readonly StoreReport[]>();
   const stateSizes = new Map<PartitionId, number>();
   /** @returns the report with only the largest states */
   const noteSizes = (report: StateReport): StateReport => {
@@ -27,10 +29,12 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
   };
   const askReport = async (peer: NodeId): Promise<void> => {
-    const [report, states] = await Promise.all([
+    const [report, states, troubles = []] = await Promise.all([
       tryInquire(services.peers, peer, { topic: nodeTopic, request: undefined }),
       tryInquire(services.peers, peer, { topic: stateTopic, request: undefined }),
+      tryInquire(services.peers, peer, { topic: storesTopic, request: undefined }),
     ]);
+    stores.set(peer, troubles);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
   const [versions] = await Promise.all([
@@ -69,6 +73,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
       absent.map((peer) => [peer, inquiryObstacle(services.peers, peer) ?? 'no-answer']),
     ),
     partitions,
+    stores: stores.set(own.nodeId, storeReports(services)),
     stateSizes,
     versions,
     ...machineFacts(services),
@@ -84,5 +89,13 @@ export function ownFacts(services: Services): Facts {
     leaders,
   });
   const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
-  return { own, reports: [own], absences: new Map(), partitions, ...machineFacts(services) };
+  const stores = new Map([[own.nodeId, storeReports(services)]]);
+  return {
+    own,
+    reports: [own],
+    absences: new Map(),
+    partitions,
+    stores,
+    ...machineFacts(services),
+  };
 }

@@ -10,6 +10,16 @@ import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
+/** The attempts to rebuild one damaged replica. Times are on the monotonic clock. @owner services/comparison */
+export interface Healing {
+  count: number;
+  dueMs: number;
+  /** When the replica was last seen damaged. */
+  seenMs: number;
+  /** Why the last attempt has failed, if it has. */
+  failure: string | undefined;
+}
+
 export interface Services extends Shared {
   readonly peers: Peers;
   readonly replicas: Replicas;
@@ -19,6 +29,8 @@ export interface Services extends Shared {
   readonly sessions: OwnSessions;
   /** The partitions whose replica on this node is being rebuilt. @owner services/comparison */
   readonly rebuilding: Set<PartitionId>;
+  /** @owner services/comparison */
+  readonly healings: Map<PartitionId, Healing>;
 }
 
 export function newServices(shared: Shared, control: Control): Services {
@@ -32,5 +44,6 @@ export function newServices(shared: Shared, control: Control): Services {
     backups: newBackups(),
     sessions: newOwnSessions(),
     rebuilding: new Set(),
+    healings: new Map(),
   };
 }

@@ -1,0 +1,110 @@
+// Takes what the store of a service reports about itself. A replica whose store is damaged keeps
+// its log and its vote, so the partition has no fewer voters. If the store is unusable, the replica
+// skips the entries of the machine and leaves its callers to the leader, until a copy replaces its
+// state (`services/comparison/healing.ts`).
+
+import { KommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { successors } from '../../raft/raft.ts';
+import type { StoreTrouble } from '../../typed/instance.ts';
+import { stopPartition } from './failure.ts';
+import { transferTo } from './leadership/handing-over.ts';
+import { observeMassEvent } from './mass-events.ts';
+import { isLeading } from './replicas.ts';
+import type { Replicas } from './state/context.ts';
+import { hasOtherVoter, isDamaged, isUnusable, type Partition } from './state/partition.ts';
+
+const events = {
+  unusable: { level: 'error', name: 'database-damaged' },
+  damaged: { level: 'error', name: 'database-damaged' },
+  full: { level: 'error', name: 'database-full' },
+  held: { level: 'warn', name: 'database-held' },
+  reopened: { level: 'warn', name: 'database-reopened' },
+} as const;
+
+/** See `StoreHome.onTrouble`. */
+export function noteStoreTrouble(
+  replicas: Replicas,
+  partitionId: PartitionId,
+  trouble: StoreTrouble | undefined,
+): void {
+  const partition = replicas.partitions.get(partitionId);
+  if (partition === undefined || partition.stopped !== undefined) return;
+  // Entries may have been skipped, which only a restore makes up for.
+  if (isUnusable(partition)) return;
+  if (trouble?.kind === 'failed') {
+    partition.trouble = trouble;
+    const message = `${trouble.message}; check its disk, then restart the node`;
+    const details = { partitionId };
+    const error = new KommanderError(message, { code: 'APPLY_FAILED', details });
+    return stopPartition(replicas, partition, error);
+  }
+  if (partition.trouble?.kind === 'full' && !isDamaged({ trouble }))
+    observeMassEvent(replicas, {
+      level: 'info',
+      name: 'database-has-room',
+      fields: { partitionId },
+    });
+  if (trouble === undefined) return endStoreTrouble(replicas, partition);
+  partition.trouble = trouble;
+  replicas.stores.troubled.add(partition);
+  const fields = { partitionId, reason: trouble.message };
+  observeMassEvent(replicas, { ...events[trouble.kind], fields });
+  if (trouble.kind === 'full') replicas.stores.failStart?.(noRoom(partition, trouble));
+  if (isDamaged(partition)) partition.snapshots.wait?.wait.fail(damageOf(partition));
+  attendUnusable(replicas, partition);
+}
+
+/** Called when a restore begins, too: the store reports anew what outlasts it. */
+export function endStoreTrouble({ stores }: Replicas, partition: Partition): void {
+  partition.trouble = undefined;
+  stores.troubled.delete(partition);
+}
+
+/**
+ * Offers the leadership of an unusable replica to one voter after another, and stops the replica if
+ * there is no other voter. Such a replica may still win an election: if only its log is complete,
+ * no other one could. Called at every tick.
+ */
+export function attendUnusable(replicas: Replicas, partition: Partition): void {
+  if (!isUnusable(partition)) return;
+  if (!hasOtherVoter(partition)) return stopPartition(replicas, partition, damageOf(partition));
+  if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) return;
+  const candidates = successors(partition.raft);
+  const successor = candidates[replicas.random.below(Math.max(1, candidates.length))];
+  if (successor === undefined) return;
+  transferTo(replicas, partition, successor);
+}
+
+/** For the calls that a damaged store cannot serve. */
+export function damageOf(partition: Partition): KommanderError {
+  const advice = hasOtherVoter(partition)
+    ? 'ask another node until this one has rebuilt its replica'
+    : 'no other voter has the state, so check the disk and restore a backup';
+  return new KommanderError(`${partition.trouble?.message}; ${advice}`, {
+    code: 'APPLY_FAILED',
+    details: { partitionId: partition.id },
+    mayHaveCommitted: false,
+  });
+}
+
+/** A store waits for room, which a start must not. @throws DISK_FULL */
+export async function startUnlessFull(
+  { stores }: Replicas,
+  start: () => Promise<void>,
+): Promise<void> {
+  const { promise: failure, reject } = Promise.withResolvers<never>();
+  stores.failStart = reject;
+  try {
+    await Promise.race([start(), failure]);
+  } finally {
+    stores.failStart = undefined;
+  }
+}
+
+function noRoom({ id: partitionId }: Partition, { message }: StoreTrouble): KommanderError {
+  return new KommanderError(`${message}; nothing is lost: make room, then start the node again`, {
+    code: 'DISK_FULL',
+    details: { partitionId },
+  });
+}

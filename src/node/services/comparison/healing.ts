@@ -1,0 +1,91 @@
+// Rebuilds the replicas whose stores are damaged, without an operator. The damaged store is given
+// up only when a peer's copy is stored, and a peer checks its own store before it gives one.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { isConnected } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  attendUnusable,
+  hasOtherVoter,
+  hasReplica,
+  isDamaged,
+  leaderNode,
+  replicaNodes,
+} from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Healing, Services } from '../state/context.ts';
+import { rebuildFrom, rebuildMsMax } from './rebuilding.ts';
+
+export const healingLimits = {
+  /** Attempts for one replica. The pause after each doubles, from one election timeout. */
+  attemptsMax: 10,
+  /** After so long without damage, the count begins anew. A failing disk must not load the peers. */
+  forgetMs: 3_600_000,
+  /** Rebuilds that a node runs at a time. */
+  underWayMax: 2,
+} as const;
+
+/** Called at every tick. */
+export function tickHealing(services: Services): void {
+  const { replicas, healings, rebuilding } = services;
+  if (services.node.state !== 'running') return;
+  for (const partition of troubledHere(services)) {
+    attendUnusable(replicas, partition);
+    if (!isDamaged(partition) || partition.stopped !== undefined) continue;
+    const known = healings.get(partition.id);
+    const isRecent = known !== undefined && nowMs(services) - known.seenMs < healingLimits.forgetMs;
+    const healing = isRecent ? known : { count: 0, dueMs: 0, seenMs: 0, failure: undefined };
+    healing.seenMs = nowMs(services);
+    healings.set(partition.id, healing);
+    if (rebuilding.has(partition.id) || rebuilding.size >= healingLimits.underWayMax) continue;
+    if (healing.count >= healingLimits.attemptsMax || nowMs(services) < healing.dueMs) continue;
+    const sources = sourcesOf(services, partition);
+    const from = sources[healing.count % sources.length];
+    if (from !== undefined) void heal(services, partition, { from, healing });
+  }
+}
+
+/** The running replicas whose stores have a trouble. */
+export function troubledHere({ replicas }: Services): Partition[] {
+  return [...replicas.stores.troubled].filter(
+    (each) =>
+      replicas.partitions.get(each.id) === each && hasReplica(each) && each.stopped === undefined,
+  );
+}
+
+/** The leader comes first. No attempt is spent without one, or during a split or merge. */
+function sourcesOf(services: Services, partition: Partition): NodeId[] {
+  const leader = leaderNode(services.replicas, partition);
+  if (leader === undefined || !hasOtherVoter(partition)) return [];
+  if (changeOf(services.cluster.map, partition.id) !== undefined) return [];
+  return [...new Set([leader, ...replicaNodes(services.replicas, partition)])].filter(
+    (nodeId) => nodeId !== services.settings.nodeId && isConnected(services.peers, nodeId),
+  );
+}
+
+/** Never rejects. */
+async function heal(
+  services: Services,
+  partition: Partition,
+  { from, healing }: { readonly from: NodeId; readonly healing: Healing },
+): Promise<void> {
+  const partitionId = partition.id;
+  const attempt = healing.count + 1;
+  // A state that is too large for one attempt gets more time in the next.
+  const timeoutMs = attempt * rebuildMsMax;
+  try {
+    await rebuildFrom(services, { partitionId, from, timeoutMs, isRenewing: false });
+    healing.failure = undefined;
+  } catch (error) {
+    healing.failure = `from ${from}: ${messageOf(error)}`;
+    const level = isKommanderError(error) && attempt < healingLimits.attemptsMax ? 'warn' : 'error';
+    const fields = { partitionId, from, attempt, error };
+    if (services.node.state === 'running')
+      services.observe({ level, name: 'rebuild-failed', fields });
+  }
+  healing.count = attempt;
+  healing.dueMs = nowMs(services) + services.settings.electionMs * 2 ** (attempt - 1);
+}

@@ -1,0 +1,121 @@
+// The troubles of the databases of services, and the findings about them. They travel in a call of
+// their own, because releases have fixed the format of the other facts.
+
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { few } from '../../../base/wording.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/index.ts';
+import { hasOtherVoter, isDamaged } from '../../replica/index.ts';
+import type { Finding } from '../../shared/index.ts';
+import { messageText } from '../../shared/index.ts';
+import { healingLimits, troubledHere } from '../comparison/healing.ts';
+import type { Services } from '../state/context.ts';
+import type { Facts, StoreReport } from './facts.ts';
+import { about, partitionsText } from './partition-rules.ts';
+import { reportedPartitionsMax } from './state-report.ts';
+
+export function storeReports(services: Services): StoreReport[] {
+  return troubledHere(services)
+    .slice(0, reportedPartitionsMax)
+    .map((partition) => {
+      const { kind = '', message = '' } = partition.trouble ?? {};
+      const healing = isDamaged(partition) ? services.healings.get(partition.id) : undefined;
+      return {
+        partitionId: partition.id,
+        kind: isDamaged(partition) ? 'damaged' : kind,
+        message: messageText(message),
+        hasPeers: hasOtherVoter(partition),
+        isGivenUp: (healing?.count ?? 0) >= healingLimits.attemptsMax,
+        failure: healing?.failure && messageText(healing.failure),
+      };
+    });
+}
+
+export const storesTopic: Topic<void, readonly StoreReport[], Services> = {
+  name: 'diagnosis.stores',
+  request: nothing,
+  response: list(
+    record<StoreReport>({
+      partitionId: whole,
+      kind: text,
+      message: text,
+      hasPeers: flag,
+      isGivenUp: flag,
+      failure: optional(text),
+    }),
+    reportedPartitionsMax,
+  ),
+  isReadOnly: true,
+  answer: storeReports,
+};
+
+export function storeFindings({ stores }: Facts): Finding[] {
+  return [...(stores ?? [])].flatMap(([nodeId, reports]) => {
+    const groups = Map.groupBy(reports, (each) =>
+      [each.kind, each.hasPeers, each.isGivenUp].join(),
+    );
+    return [...groups.values()].flatMap((group) => findingOf(nodeId, group));
+  });
+}
+
+/** @param reports alike but for their partitions and messages */
+function findingOf(nodeId: NodeId, reports: readonly StoreReport[]): Finding | [] {
+  const first = reports[0] as StoreReport;
+  const ids = reports.map(({ partitionId }) => partitionId);
+  const lines = reports.flatMap(({ message, failure }) =>
+    failure === undefined ? message : [message, `the last rebuild has failed, ${failure}`],
+  );
+  const shared = { nodeId, ...about(ids), evidence: few(lines) };
+  const subject = `the database of ${partitionsText(ids)} on node ${nodeId}`;
+  switch (first.kind) {
+    case 'damaged':
+      return {
+        ...shared,
+        cause: 'database-damaged',
+        severity: 'critical',
+        summary: `${subject} is damaged`,
+        nextStep: damageStep(nodeId, first),
+      };
+    case 'full':
+      return {
+        ...shared,
+        cause: 'disk-full',
+        severity: 'critical',
+        summary: `the disk is full for ${subject}, whose entries wait`,
+        nextStep:
+          'Enlarge the disk of the option stateDirectory or make room on it, but delete nothing in that directory. No restart is needed.',
+      };
+    case 'held':
+      return {
+        ...shared,
+        cause: 'database-disturbed',
+        severity: 'warning',
+        summary: `another program makes the write-ahead log of ${subject} grow`,
+        nextStep: 'End its read transaction before the disk is full; `fuser FILE` names it.',
+      };
+    case 'reopened':
+      return {
+        ...shared,
+        cause: 'database-disturbed',
+        severity: 'warning',
+        summary: `the write-ahead log of ${subject} was deleted; nothing is lost`,
+        nextStep:
+          "Delete nothing in stateDirectory, and neither open nor copy its files in the node's own process, which thereby loses its locks. Make a backup instead.",
+      };
+    // A later release may know more kinds.
+    default:
+      return [];
+  }
+}
+
+function damageStep(nodeId: NodeId, { partitionId, hasPeers, isGivenUp }: StoreReport): string {
+  if (!hasPeers)
+    return 'No other voter has the state, and the replica stops when it meets the damage. Check the disk, and restore a backup.';
+  if (!isGivenUp) return 'The node rebuilds the replica from a peer by itself. Check its disk.';
+  return `The node has given up rebuilding the replica. Check its disk, then run \`${rebuildCommand(partitionId, nodeId)}\`, or restore a backup if no replica is sound.`;
+}
+
+function rebuildCommand(partitionId: PartitionId, nodeId: NodeId): string {
+  return `kommander rebuild ${partitionId} --node ${nodeId} --from TRUSTED`;
+}

@@ -1,0 +1,65 @@
+// Reads a whole database on a connection of its own: to look for damage, and to make a copy that
+// has neither free pages nor remains of deleted rows.
+
+import { statSync } from 'node:fs';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { type Disk, inlineDisk } from './disk.ts';
+import type { Files } from './files.ts';
+import { damageError } from './health.ts';
+import { quoted } from './sql.ts';
+
+/** A database up to this size is read at once, which is quicker than to start a thread. */
+const inlineBytesMax = 1_048_576;
+
+/** SQLITE_ERROR and SQLITE_CORRUPT_VTAB, from a generated column or a virtual table. */
+const ofRows: readonly number[] = [1, 267];
+
+/** The setting that lets a database give free pages back. It must precede the first table. */
+export const shrinkable = 'PRAGMA auto_vacuum = INCREMENTAL';
+
+/** The disk on which to read all of the database. */
+export function readerOf({ path, disk }: Files): Disk {
+  const sizeOf = (each: string): number => statSync(each, { throwIfNoEntry: false })?.size ?? 0;
+  return sizeOf(path) + sizeOf(`${path}-wal`) <= inlineBytesMax ? inlineDisk : disk;
+}
+
+/**
+ * Checks the structure of all pages, or of those of one table and its indexes.
+ * @throws an error for which `isDamage` holds, or why the check was not possible
+ */
+export async function checkPages(run: Disk['scan'], path: string, table?: string): Promise<void> {
+  const rows = await run(path, [
+    'PRAGMA busy_timeout = 1000',
+    // This connection has neither the time nor the random numbers of the commands.
+    'PRAGMA ignore_check_constraints = ON',
+    `PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`,
+  ]).catch((error: unknown) => {
+    // SQLite comes to the rows only when it has found the pages sound.
+    if (ofRows.includes(sqliteCodeOf(error) ?? 0)) return [];
+    throw error;
+  });
+  const verdict = String(rows.at(-1)?.quick_check);
+  // Other complaints, as about a full-text index, may follow from what the commands have written.
+  const [, problem] = /^(?:\*\*\* in database .*\n|(?=wrong # of entries))(.*)/.exec(verdict) ?? [];
+  if (problem !== undefined) throw damageError(problem);
+}
+
+/**
+ * Writes the rows of `source` to the file `target`, and checks that. Unlike a plain VACUUM, this
+ * keeps all rowids, on which later commands and the digest depend.
+ *
+ * @param isShrinkable whether the source has that setting, which cannot be repeated without a write
+ */
+export async function copyRowsTo(
+  files: Files,
+  { source, target, isShrinkable }: Record<'source' | 'target', string> & { isShrinkable: boolean },
+): Promise<void> {
+  const { copy } = readerOf(files);
+  await copy(source, [
+    'PRAGMA busy_timeout = 1000',
+    'PRAGMA synchronous = OFF',
+    ...(isShrinkable ? [] : [shrinkable]),
+    `VACUUM INTO '${target.replaceAll("'", "''")}'`,
+  ]);
+  await checkPages(copy, target);
+}

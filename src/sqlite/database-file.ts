@@ -1,0 +1,300 @@
+// The life of one replica's file: it is found or created, outlasts a full disk and the deletion of
+// its write-ahead log, and is set aside when it is damaged. The file is created by the first entry
+// or snapshot: a node also makes machines on trial, and for partitions of which it has no replica.
+
+import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { nextTurn } from '../base/sleep.ts';
+import { asError } from '../base/thrown.ts';
+import { sizeText } from '../base/wording.ts';
+import type { Clock } from '../ports/clock.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { noOutcomes } from '../typed/commands/recent-outcomes.ts';
+import type { Instance, OwnStore } from '../typed/instance.ts';
+import type { Header } from '../typed/service/header.ts';
+import type { Versions } from '../typed/service/versions.ts';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { type Connection, closedError } from './connection.ts';
+import * as disk from './files.ts';
+import { awaitRoom, rolledBack } from './full-disk.ts';
+import { Health, isDamage, isFull } from './health.ts';
+import * as open from './open-database.ts';
+import { Upkeep } from './upkeep.ts';
+import { type Tables, watchedTables } from './watched-tables.ts';
+
+export interface Opened extends open.OpenDatabase {
+  /** Those of `own`, for the code of services. */
+  readonly tables: Tables;
+  readonly upkeep: Upkeep;
+}
+
+export class DatabaseFile implements OwnStore {
+  /** The header of the former state during a restore, and of the last one after a failure. */
+  lastHeader: Header | undefined;
+  readonly #versions: Versions;
+  readonly #instance: Instance<object>;
+  readonly #health: Health;
+  #setting: open.Setting | undefined;
+  #hasLooked = false;
+  #database: Opened | undefined;
+  /** Why the file could not be opened, or that it is closed. */
+  #failure: unknown;
+  #isClosed = false;
+  /** Set while a deleted write-ahead log is being mended. It never rejects. */
+  #mending: Promise<void> | undefined;
+
+  constructor(versions: Versions, instance: Instance<object>) {
+    this.#versions = versions;
+    this.#instance = instance;
+    this.#health = new Health(instance);
+  }
+
+  get #clock(): Clock {
+    return this.#instance.home?.clock ?? systemClock;
+  }
+
+  check(): void {
+    if (this.#failure !== undefined) throw this.#failure as Error;
+  }
+
+  /** The database, if there is a file. An error of opening it is kept for `check`. */
+  found(): Opened | undefined {
+    if (this.#hasLooked || this.#failure !== undefined) return this.#database;
+    const { home } = this.#instance;
+    if (home?.directory === undefined || home.logIds.length === 0) return undefined;
+    // At a later look, these files may be in use.
+    const isFirst = this.#setting === undefined;
+    const { files } = this.#settled();
+    try {
+      for (const path of isFirst ? [files.scratchPath, files.copyPath, files.rewritePath] : [])
+        disk.removeAtOnce(path);
+      if (existsSync(files.path)) this.#open();
+    } catch (error) {
+      this.#failure = error;
+      if (!isFull(error, files) && isDamage(error)) this.#health.begin('unusable', files, error);
+    }
+    return this.#database;
+  }
+
+  /** @throws APPLY_FAILED, NODE_CLOSED */
+  created(): Opened {
+    const found = this.found();
+    this.check();
+    return found ?? this.#open();
+  }
+
+  #open(): Opened {
+    const setting = this.#settled();
+    const { files } = setting;
+    disk.makeDirectory(files);
+    const database = open.openDatabase(setting);
+    const opened = this.#use(database, new Upkeep(database, this.#health, this.#clock));
+    this.#instance.home?.stores.add(this);
+    database.log.listener = {
+      failed: () => this.noteFailure(database.connection),
+      deleted: () => this.#beginMending(),
+      held: (bytes) =>
+        bytes === undefined
+          ? this.#health.end('held')
+          : this.#health.begin(
+              'held',
+              files,
+              `another program keeps a read open, and the log has grown beyond ${sizeText(bytes)}`,
+            ),
+    };
+    try {
+      open.prepare(database);
+    } catch (error) {
+      database.connection.failure = error as Error;
+      if (!isFull(error, files) && isDamage(error)) this.#health.begin('unusable', files, error);
+    }
+    return opened;
+  }
+
+  /** The database, once its write-ahead log is one that a start would find. */
+  async attached(): Promise<Opened | undefined> {
+    for (let attempt = 0; ; attempt++) {
+      const database = this.found();
+      this.check();
+      database?.connection.check();
+      if (database === undefined || database.log.isAttached()) return database;
+      await this.#mending;
+      if (database === this.#database && database.connection.failure === undefined)
+        await awaitRoom({ ...database, clock: this.#clock }, attempt, () => this.check());
+    }
+  }
+
+  /** Runs `work`, and again for as long as it meets a full disk. */
+  insist<Result>(work: () => Result | Promise<Result>): Promise<Result> {
+    const attempt = async (): Promise<Result> => {
+      this.#checkOpen();
+      return await work();
+    };
+    return attempt().catch((error: unknown) => this.retry(error, attempt));
+  }
+
+  /** Continues `insist` after a first attempt. @throws at once, unless the disk is full */
+  retry<Result>(firstError: unknown, work: () => Result | Promise<Result>): Promise<Result> {
+    this.#recover(firstError);
+    const { files } = this.#settled();
+    const again = async (): Promise<Result> => {
+      for (let attempt = 0; ; attempt++) {
+        await awaitRoom({ files, clock: this.#clock }, attempt, () => this.#checkOpen());
+        try {
+          return await work();
+        } catch (error) {
+          this.#recover(error);
+        }
+      }
+    };
+    return again().finally(() => this.#health.end('full'));
+  }
+
+  /** Reports the failure of a connection, where no entry would stop the replica. */
+  noteFailure(connection: Connection): void {
+    const { failure } = connection;
+    const database = this.#database;
+    if (failure === undefined || connection !== database?.connection || this.#isClosed) return;
+    const { files } = database;
+    // A query has found no room for a temporary file, which has not harmed the database.
+    if (isFull(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
+    else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
+  }
+
+  /** Takes an error of a read of the library's. @returns what to throw */
+  noted(connection: Connection, error: unknown): unknown {
+    if (!isDamage(error)) return error;
+    const failure = connection.fail(error);
+    this.noteFailure(connection);
+    return failure;
+  }
+
+  /** Takes an error of a snapshot or digest, without which commands and queries can go on. */
+  noteIfDamage(error: unknown): void {
+    if (isDamage(error)) this.#health.begin('damaged', this.#settled().files, error);
+  }
+
+  /** Removes the files, unless they belong to another log. A damaged database is set aside. */
+  async remove(): Promise<open.Setting> {
+    this.found();
+    const setting = this.#settled();
+    const { files } = setting;
+    const { isDamaged } = this.#health;
+    if (isDamaged && !this.#isClosed) this.#failure = undefined;
+    else if (this.#database === undefined && existsSync(files.path)) this.#open();
+    this.check();
+    await this.#closeDatabase();
+    if (isDamaged) await disk.setAside(files);
+    if (existsSync(dirname(files.path))) await disk.removeDatabase(files);
+    this.#health.end('unusable', 'damaged', 'held', 'reopened');
+    return setting;
+  }
+
+  /** The replica has left the node. */
+  async empty(): Promise<void> {
+    const { files } = await this.remove();
+    await disk.removeFile(files, disk.asidePath(files));
+    this.lastHeader = undefined;
+    this.#instance.home?.stores.delete(this);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#failure ??= closedError();
+    const files = this.#setting?.files;
+    await this.#closeDatabase();
+    if (files?.isKept === false) await disk.removeDatabase(files);
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw closedError();
+  }
+
+  #settled(): open.Setting {
+    const { home } = this.#instance;
+    this.#hasLooked = true;
+    if (this.#setting !== undefined) return this.#setting;
+    home?.stores.add(this);
+    this.#setting = {
+      versions: this.#versions,
+      files: disk.filesOf(this.#instance),
+      logId: home?.logIds[0] ?? '',
+      formerLogIds: home?.logIds ?? [],
+      giveWay: () => nextTurn(this.#clock).then(() => this.check()),
+    };
+    return this.#setting;
+  }
+
+  #use(database: open.OpenDatabase, upkeep: Upkeep): Opened {
+    const tables = watchedTables(database.own, (error) => this.noted(database.connection, error));
+    this.#database = { ...database, tables, upkeep };
+    return this.#database;
+  }
+
+  /** Prepares another attempt after a full disk. @throws any other error, after reporting damage */
+  #recover(error: unknown): void {
+    const { files } = this.#settled();
+    const database = this.#database;
+    const cause = database?.connection.failure ?? error;
+    if (this.#isClosed) throw error;
+    if (!isFull(cause, files)) {
+      // Damage in a snapshot, or in the other side of a merge, says nothing about this database.
+      if (database?.connection.failure !== undefined && isDamage(cause))
+        this.#health.begin('unusable', files, cause);
+      throw error;
+    }
+    this.#health.begin('full', files, cause);
+    if (this.#failure !== undefined) this.#hasLooked = false;
+    this.#failure = undefined;
+    if (database?.connection.failure === undefined) return;
+    try {
+      this.#use(rolledBack(database), database.upkeep);
+    } catch (failure) {
+      throw abandon(database.connection, failure);
+    }
+    this.#instance.outcomes = noOutcomes();
+    // Later commits can then use the room that the log has.
+    void database.log.checkpoint();
+  }
+
+  #beginMending(): void {
+    const database = this.#database;
+    if (database === undefined || this.#mending !== undefined) return;
+    const { connection, files, log, upkeep } = database;
+    const reopen = (): void => {
+      upkeep.close();
+      this.lastHeader = database.own.summary.header;
+      this.#database = undefined;
+      this.#hasLooked = false;
+      this.found();
+    };
+    const reason = 'another program has deleted its write-ahead log';
+    this.#health.begin('reopened', files, reason);
+    this.#mending = log
+      .detach(reopen)
+      .catch((error: unknown) => {
+        if (isFull(error, files)) return;
+        connection.fail(error);
+        this.noteFailure(connection);
+      })
+      .finally(() => {
+        this.#mending = undefined;
+      });
+  }
+
+  async #closeDatabase(): Promise<void> {
+    const database = this.#database;
+    this.lastHeader = database?.own.summary.header ?? this.lastHeader;
+    this.#database = undefined;
+    database?.upkeep.close();
+    await database?.log.close();
+  }
+}
+
+/** Undoes the open transaction. The summary in memory is ahead then, so the connection fails. */
+export function abandon(connection: Connection, error: unknown): unknown {
+  const failure = sqliteCodeOf(error) === undefined ? error : connection.fail(error);
+  connection.failure ??= asError(error);
+  if (connection.raw.isOpen && connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
+  return failure;
+}

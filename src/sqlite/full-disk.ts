@@ -1,0 +1,46 @@
+// Lets a database outlast a full disk: a transaction that has found no room is undone, in memory
+// too, and runs again when there may be room.
+
+import { sleep } from '../base/sleep.ts';
+import type { Clock } from '../ports/clock.ts';
+import { unwatch } from './digest.ts';
+import { type Files, freeBytesOf } from './files.ts';
+import { type OpenDatabase, prepare } from './open-database.ts';
+import { OwnTables } from './own-tables.ts';
+
+const pollMs = 250;
+/** Every attempt fills the disk again. Yet a quota may be raised, which no free space shows. */
+const pauseMsMax = 16_000;
+const gainBytesMin = 1_048_576;
+
+/** Takes the connection back to its last commit. @returns the database with what is stored */
+export function rolledBack(failed: OpenDatabase): OpenDatabase {
+  const { connection, logId, log } = failed;
+  const { raw } = connection;
+  connection.failure = undefined;
+  if (raw.isTransaction) raw.exec('ROLLBACK');
+  log.dropUncommitted();
+  if (raw.prepare("SELECT 1 FROM pragma_database_list WHERE name = 'source'").get() !== undefined)
+    raw.exec('DETACH source');
+  raw.exec('PRAGMA foreign_keys = ON');
+  connection.forgetStatements();
+  unwatch(connection, failed.own.summary);
+  const database = { ...failed, own: new OwnTables(connection, logId) };
+  database.own.summary.logId = logId;
+  prepare(database);
+  return database;
+}
+
+/** Waits until the disk has gained room, or for a time that doubles. `check` throws to end that. */
+export async function awaitRoom(
+  { files, clock }: { readonly files: Files; readonly clock: Clock },
+  attempt: number,
+  check: () => void,
+): Promise<void> {
+  const wantedBytes = freeBytesOf(files) + gainBytesMin;
+  for (let restMs = Math.min(pollMs * 2 ** attempt, pauseMsMax); restMs > 0; restMs -= pollMs) {
+    await sleep(clock, pollMs);
+    check();
+    if (Number.isFinite(wantedBytes) && freeBytesOf(files) >= wantedBytes) return;
+  }
+}

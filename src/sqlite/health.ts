@@ -1,0 +1,88 @@
+// Tells what an error says about a database, and reports the database's worst trouble to the node,
+// which logs it, hands over, and rebuilds the replica (`node/replica/store-troubles.ts`).
+
+import { MalformedBytesError } from '../base/bytes.ts';
+import { isError } from '../base/thrown.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
+import { type Instance, type StoreTrouble, troubleKinds } from '../typed/instance.ts';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { type Files, isOutOfRoom, takesBytes } from './files.ts';
+
+/** SQLite's primary result codes. */
+const codes = { io: 10, corrupt: 11, full: 13, cannotOpen: 14, noDatabase: 26 };
+/** SQLITE_IOERR_FSYNC and SQLITE_IOERR_DIR_FSYNC, after which nobody knows what is on the disk. */
+const syncCodes: readonly number[] = [1_034, 1_290];
+const causesMax = 8;
+
+/** An error that counts as damage, although SQLite has not thrown it. */
+export function damageError(message: string): Error {
+  return Object.assign(new Error(message), { errcode: codes.corrupt });
+}
+
+/** Whether the disk had no room. Ask before anything is deleted, because the disk is tried. */
+export function isFull(error: unknown, files: Files): boolean {
+  const root = rootOf(error);
+  const code = sqliteCodeOf(root);
+  if (code === undefined) return isOutOfRoom(root);
+  if (code === codes.full) return true;
+  // SQLite has no code of its own for a quota, nor for a file that cannot be created or mapped.
+  const mayBeFull = [codes.io, codes.cannotOpen].includes(code & 0xff) && !syncCodes.includes(code);
+  return mayBeFull && !takesBytes(files);
+}
+
+/** Whether the file cannot be trusted, unless the error is that of a full disk. */
+export function isDamage(error: unknown): boolean {
+  const root = rootOf(error);
+  const code = sqliteCodeOf(root);
+  if (code === undefined)
+    return root instanceof MalformedBytesError || (root as NodeJS.ErrnoException)?.code === 'EIO';
+  return [codes.io, codes.corrupt, codes.noDatabase].includes(code & 0xff);
+}
+
+const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
+  failed: 'has failed',
+  unusable: 'is damaged',
+  damaged: 'is damaged',
+  full: 'has no room on its disk',
+  held: 'cannot shorten its write-ahead log',
+  reopened: 'was mended and opened again',
+};
+
+/** The present troubles of one replica's database. */
+export class Health {
+  readonly #instance: Instance<object>;
+  readonly #messages = new Map<StoreTrouble['kind'], string>();
+
+  constructor(instance: Instance<object>) {
+    this.#instance = instance;
+  }
+
+  get isDamaged(): boolean {
+    return this.#messages.has('damaged') || this.#messages.has('unusable');
+  }
+
+  /** The first reason stays until the trouble ends. */
+  begin(kind: StoreTrouble['kind'], { path }: Files, reason: unknown): void {
+    if (this.#messages.has(kind)) return;
+    const text = typeof reason === 'string' ? reason : reasonOf(rootOf(reason));
+    this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}`);
+    this.#report();
+  }
+
+  end(...kinds: readonly StoreTrouble['kind'][]): void {
+    if (kinds.filter((kind) => this.#messages.delete(kind)).length > 0) this.#report();
+  }
+
+  #report(): void {
+    const { home, partitionId = 0 } = this.#instance;
+    const kind = troubleKinds.find((each) => this.#messages.has(each));
+    home?.onTrouble?.(partitionId, kind && { kind, message: this.#messages.get(kind) as string });
+  }
+}
+
+function rootOf(error: unknown): unknown {
+  let root = error;
+  for (let count = 0; count < causesMax && isError(root) && root.cause !== undefined; count++)
+    root = root.cause;
+  return root;
+}

@@ -1,0 +1,147 @@
+// The work in the background on one open database: it looks after the files, scans the tables for
+// damage, and gives the room of deleted rows back.
+
+import { nextTurn } from '../base/sleep.ts';
+import type { Clock, Timer } from '../ports/clock.ts';
+import { checkPages, readerOf } from './copies.ts';
+import { type Health, isDamage, isFull } from './health.ts';
+import type { OpenDatabase } from './open-database.ts';
+
+export const upkeepLimits = {
+  tickMs: 1_000,
+  /** Before the first scan of a database, beside a millisecond for each of `scanBytesPerMs`. */
+  firstScanMs: 5_000,
+  scanBytesPerMs: 10_000,
+  /** Between the end of a database's scan and its next one. */
+  scanPauseMs: 60_000,
+  /** The scans of a node rest so many times as long as they have worked. */
+  scanRestFactor: 100,
+  /** Free pages are given back when they are this many, and an eighth of the file. */
+  freePagesMin: 256,
+  /** The free pages that one turn of the event loop gives back. */
+  pagesPerTurn: 128,
+  /**
+   * A database that cannot shrink is rewritten while its entries wait. If its rows have more bytes
+   * than this, that is left to the next start.
+   */
+  rewriteBytesMax: 67_108_864,
+  /** For so long it is reported that the write-ahead log was deleted. */
+  reopenedMs: 600_000,
+};
+
+/** When the next scan of any database may begin, by the clock of their nodes. */
+const scansDueMs = new WeakMap<Clock, number>();
+
+export class Upkeep {
+  readonly #database: Pick<OpenDatabase, 'connection' | 'log' | 'files'>;
+  readonly #health: Health;
+  readonly #clock: Clock;
+  readonly #openedMs: number;
+  #timer: Timer | undefined;
+  #scanDueMs: number;
+  /** What is left of the present scan. */
+  #tables: string[] = [];
+  #shrinking: Promise<void> | undefined;
+  #shrinkDueMs = 0;
+
+  /** A temporary database gets no timer. */
+  constructor(database: OpenDatabase, health: Health, clock: Clock) {
+    const { firstScanMs, scanBytesPerMs, tickMs } = upkeepLimits;
+    this.#database = database;
+    this.#health = health;
+    this.#clock = clock;
+    this.#openedMs = clock.monotonicMs();
+    this.#scanDueMs = this.#openedMs + firstScanMs + database.log.fileBytes() / scanBytesPerMs;
+    if (database.files.isKept) this.#timer = clock.setTimer(tickMs, () => this.#tick());
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /**
+   * Begins to give free pages back, if there are many.
+   *
+   * @param bytesMax of a database that has to be rewritten for that
+   * @returns a promise, which never rejects, while a database is being rewritten
+   */
+  shrink(bytesMax: number = upkeepLimits.rewriteBytesMax): Promise<void> | undefined {
+    const { connection, log } = this.#database;
+    if (this.#shrinking !== undefined || connection.failure !== undefined) return undefined;
+    const freeCount = log.pragma('freelist_count');
+    if (freeCount < upkeepLimits.freePagesMin) return undefined;
+    if (this.#health.isDamaged || this.#clock.monotonicMs() < this.#shrinkDueMs) return undefined;
+    const share = freeCount / log.pragma('page_count');
+    const isShrinkable = log.pragma('auto_vacuum') > 0;
+    if (isShrinkable ? share < 1 / 8 : share < 1 / 4 || log.usedBytes() > bytesMax)
+      return undefined;
+    this.#shrinking = (isShrinkable ? this.#release() : log.rewrite())
+      .then(
+        () => void log.checkpoint(),
+        (error: unknown) => {
+          this.#shrinkDueMs = this.#clock.monotonicMs() + upkeepLimits.scanPauseMs;
+          this.#noteError(error);
+        },
+      )
+      .finally(() => {
+        this.#shrinking = undefined;
+      });
+    return isShrinkable ? undefined : this.#shrinking;
+  }
+
+  #tick(): void {
+    const { connection, log } = this.#database;
+    if (connection.failure !== undefined) return;
+    this.#timer = this.#clock.setTimer(upkeepLimits.tickMs, () => this.#tick());
+    const nowMs = this.#clock.monotonicMs();
+    if (!log.isAttached()) return;
+    if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
+    log.checkpointIfLong();
+    const dueMs = Math.max(this.#scanDueMs, scansDueMs.get(this.#clock) ?? 0);
+    if (nowMs >= dueMs && !this.#health.isDamaged) void this.#scan(nowMs);
+  }
+
+  /** One table at a time, because no checkpoint can end while a table is being read. */
+  async #scan(sinceMs: number): Promise<void> {
+    const { connection, log, files } = this.#database;
+    const { scanRestFactor, scanPauseMs, tickMs } = upkeepLimits;
+    const restMs = (): number => scanRestFactor * (this.#clock.monotonicMs() - sinceMs);
+    scansDueMs.set(this.#clock, Number.POSITIVE_INFINITY);
+    try {
+      if (this.#tables.length === 0) {
+        const sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
+        const rows = connection.own(sql).all();
+        this.#tables = ['sqlite_schema', ...rows.map(({ name }) => name as string)];
+      }
+      do {
+        const table = this.#tables.pop();
+        await log.reading(() => checkPages(readerOf(files).scan, files.path, table));
+      } while (this.#tables.length > 0 && restMs() < tickMs);
+    } catch (error) {
+      this.#noteError(error);
+    }
+    const nowMs = this.#clock.monotonicMs();
+    scansDueMs.set(this.#clock, nowMs + restMs());
+    if (this.#tables.length === 0) this.#scanDueMs = nowMs + scanPauseMs;
+  }
+
+  async #release(): Promise<void> {
+    const { connection, log } = this.#database;
+    for (;;) {
+      await nextTurn(this.#clock);
+      while (log.hold !== undefined) await log.hold;
+      connection.check();
+      // A split or merge is under way, whose end begins this work again.
+      if (connection.raw.isTransaction || log.pragma('freelist_count') === 0) return;
+      connection.raw.exec(`PRAGMA incremental_vacuum(${upkeepLimits.pagesPerTurn})`);
+      log.noteCommit();
+    }
+  }
+
+  /** Nothing depends on this work, so after any other error it is only tried again later. */
+  #noteError(error: unknown): void {
+    const { connection, files, log } = this.#database;
+    if (connection.failure !== undefined || !log.isAttached()) return;
+    if (!isFull(error, files) && isDamage(error)) this.#health.begin('damaged', files, error);
+  }
+}

@@ -1,0 +1,34 @@
+// The node reads timers and journal outside of commands too. Damage that such a read meets must end
+// the use of the database, as if a query had met it.
+
+import type { JournalTable, TimerTable } from '../typed/service/store.ts';
+
+export interface Tables {
+  readonly timers: TimerTable;
+  readonly journal: JournalTable;
+}
+
+/** @param noted takes the error of a read, and returns what is thrown */
+export function watchedTables(
+  { timers, journal }: Tables,
+  noted: (error: unknown) => unknown,
+): Tables {
+  const first: TimerTable['first'] = () => {
+    try {
+      return timers.first();
+    } catch (error) {
+      throw noted(error);
+    }
+  };
+  const after: JournalTable['after'] = function* (...given) {
+    try {
+      yield* journal.after(...given);
+    } catch (error) {
+      throw noted(error);
+    }
+  };
+  return {
+    timers: { ...timers, first },
+    journal: Object.assign(Object.create(journal) as JournalTable, { after }),
+  };
+}
