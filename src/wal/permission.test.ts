@@ -1,34 +1,64 @@
-// A store under Node.js's permission model, which forbids the sync of a plain descriptor from
-// version 22.23 on.
+// A store under Node.js's permission model. It forbids the sync of a plain descriptor from version
+// 22.23 on, and every sync in 24.24 and 26.15.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import { test } from 'node:test';
 import { inDirectory } from '../../test/support/sqlite-files.ts';
+import { slow } from '../../test/support/test-size.ts';
+import { segmentWal } from './segment.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const oldestNode = join(root, 'node_modules', 'node-22', 'bin', 'node');
 
-test('a store that may use only its own directory opens, syncs and keeps a snapshot', () =>
-  inDirectory(async (parent) => {
-    const path = join(parent, 'data');
-    const program = `
-      const { segmentWal } = await import(${JSON.stringify(import.meta.resolve('./segment.ts'))});
-      const wal = segmentWal({ path: process.argv[1] });
+const program = `
+  import { open } from 'node:fs/promises';
+  const file = await open(${JSON.stringify(import.meta.filename)});
+  const canSync = await file.sync().then(() => true, ({ code }) => code !== 'ERR_ACCESS_DENIED');
+  await file.close();
+  const { segmentWal } = await import(${JSON.stringify(import.meta.resolve('./segment.ts'))});
+  async function use(path) {
+    const wal = segmentWal({ path });
+    await wal.open();
+    await wal.write({ writes: [], meta: new Map([['note', new Uint8Array(1)]]), sync: true });
+    await (await wal.snapshots.create('state')).finish();
+    await wal.close();
+    return [...(await wal.open()).meta.keys()].join();
+  }
+  const outcomes = [];
+  for (const path of process.argv.slice(1))
+    outcomes.push(await use(path).catch(({ code, message }) => code + ': ' + message));
+  console.log(JSON.stringify({ canSync, outcomes }));`;
+
+for (const node of [process.execPath, oldestNode].filter((each) => existsSync(each))) {
+  const which = node === oldestNode ? 'the oldest Node.js' : 'this Node.js';
+  const options = node === oldestNode ? slow : {};
+  test(`a store that may use only its own directory works, or says that ${which} cannot sync`, options, () =>
+    inDirectory(async (parent) => {
+      const [fresh, used] = [join(parent, 'data-new'), join(parent, 'data-used')];
+      const wal = segmentWal({ path: used });
       await wal.open();
-      await wal.write({ writes: [], meta: new Map([['note', new Uint8Array(1)]]), sync: true });
-      await (await wal.snapshots.create('state')).finish();
       await wal.close();
-      console.log(...(await wal.open()).meta.keys());`;
-    const allowed = [`read=${root}`, `read=${path}*`, `write=${path}*`];
-    const flags = ['--permission', ...allowed.map((each) => `--allow-fs-${each}`)];
-    const { stdout, stderr } = spawnSync(
-      existsSync(oldestNode) ? oldestNode : process.execPath,
-      [...flags, '--input-type=module', '--eval', program, path],
-      { encoding: 'utf8' },
-    );
-    assert.equal(stdout, 'note\n', stderr);
-  }));
+      const allowed = [root, fresh, used].map((path) => `--allow-fs-read=${path}*`);
+      allowed.push(...[fresh, used].map((path) => `--allow-fs-write=${path}*`));
+      const paths = [join(parent, 'forbidden'), fresh, used];
+      const { stdout, stderr } = spawnSync(
+        node,
+        ['--permission', ...allowed, '--input-type=module', '--eval', program, ...paths],
+        { encoding: 'utf8' },
+      );
+      assert.notEqual(stdout, '', stderr);
+      const { canSync, outcomes } = JSON.parse(stdout) as { canSync: boolean; outcomes: string[] };
+      const [forbidden = '', ...others] = outcomes;
+      assert.match(forbidden, /^WAL_FAILED: .* with --allow-fs-read and --allow-fs-write/);
+      if (canSync) return assert.deepEqual(others, ['note', 'note']);
+      for (const outcome of others) {
+        assert.match(outcome, /^WAL_FAILED: .* cannot sync files .* without --permission/);
+        assert.doesNotMatch(outcome, /--allow/);
+      }
+      assert.deepEqual(readdirSync(fresh), []);
+    }));
+}

@@ -52,6 +52,8 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
   try {
     // If the working directory was removed, Node.js would try forever. This call fails instead.
     const firstMade = await mkdir(resolve(path), { recursive: true, mode: 0o700 });
+    // A Node.js that forbids every sync is found out before a file is written.
+    if ('permission' in process) await syncDirectory(path);
     if (await holdsStore(path, format)) return;
     await writeMark(path, markOf(format));
     if (firstMade !== undefined) await syncParents(path, firstMade);
@@ -101,9 +103,15 @@ const advice: Readonly<Record<string, string>> = {
   ENAMETOOLONG: 'its path is too long for the system',
 };
 
+/** The permission model names no permission when it refuses a call that no flag allows. */
+function adviceFor(cause: NodeJS.ErrnoException & { permission?: string }): string | undefined {
+  const { code = '', syscall = '', permission } = cause;
+  if (code !== 'ERR_ACCESS_DENIED' || permission !== '') return advice[syscall] ?? advice[code];
+  return `Node.js ${process.versions.node} cannot sync files under its permission model, so no write would be durable: start it without --permission`;
+}
+
 function unusable(path: string, cause: unknown): KommanderError {
-  const { code = '', syscall = '' }: NodeJS.ErrnoException = isError(cause) ? cause : Error();
-  const reason = advice[syscall] ?? advice[code];
+  const reason = isError(cause) ? adviceFor(cause) : undefined;
   const why = reason === undefined ? String(cause) : `${reason} (${String(cause)})`;
   return new KommanderError(`the directory ${path} cannot be used: ${why}`, {
     code: isOutOfSpace(cause) ? 'DISK_FULL' : 'WAL_FAILED',
