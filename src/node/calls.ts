@@ -11,6 +11,7 @@ import type { Partition } from './replica/index.ts';
 import {
   checkedRead,
   defersToLeader,
+  lacksMachine,
   leaderNode,
   noLeader,
   notOffered,
@@ -60,10 +61,13 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
   };
 }
 
+/** A machine is given up by a deployment without it, which must not halt for want of health. */
 function isReady(host: Host): boolean {
   if (host.node.state !== 'running' || isGettingReplicas(host.peers) || host.replicas.lag.isOutdone)
     return false;
-  return [...host.replicas.partitions.values()].every(({ stopped }) => stopped === undefined);
+  return [...host.replicas.partitions.values()].every(
+    ({ id, stopped }) => stopped === undefined || lacksMachine(host.replicas, id),
+  );
 }
 
 /** The calls of a node that listens before it has a cluster; `joined` is undefined until then. */

@@ -79,6 +79,7 @@ export { sweepPartitions } from './loop/partition-ticks.ts';
 export { runTurn } from './loop/ready-loop.ts';
 export { restoreAll } from './loop/replaying.ts';
 export { tickCores, tickUpkeep } from './loop/tick.ts';
+export { lacksMachine } from './loop/unserved.ts';
 export { observeMassEvent } from './mass-events.ts';
 export { membershipProposal, membershipRefused, noteRemoved } from './membership/changes.ts';
 export {

@@ -22,7 +22,7 @@ export function unservedError(
   const name = cluster.map.machines[space ?? -1];
   if (name !== undefined)
     return new KommanderError(
-      `partition ${partitionId} belongs to the machine "${name}", which this node was not given, so the replica stopped and keeps its data; add "${name}" to the option machines, then restart the node`,
+      `partition ${partitionId} belongs to the machine "${name}", which this node was not given, so the replica stopped and keeps its data; add "${name}" to the option machines, then restart the node, or give the machine up with removeMachine`,
       { code: 'APPLY_FAILED', details: { partitionId } },
     );
   if (settings.machines.size === 0 && !space) return undefined;
@@ -30,6 +30,11 @@ export function unservedError(
     `partition ${partitionId} is for the option stateMachine, which this node does not have; address a machine instead, as in node.route(key, machine)`,
     { code: 'UNKNOWN_PARTITION', details: { partitionId } },
   );
+}
+
+/** Whether a replica is stopped only because this node was deployed without its machine. */
+export function lacksMachine(replicas: Replicas, partitionId: PartitionId): boolean {
+  return unservedError(replicas, partitionId)?.code === 'APPLY_FAILED';
 }
 
 /**
