@@ -26,7 +26,6 @@ export {
   hangUpUnless,
   hasBody,
   jsonOf,
-  statedBytes,
   wholeBody,
 } from './http/request-body.ts';
 export {

@@ -16,6 +16,7 @@ import {
   type HttpRequest,
   type HttpResponse,
   hangUpUnless,
+  statedBytes,
   wholeBody,
 } from './request-body.ts';
 import { parseTarget } from './request-target.ts';
@@ -141,8 +142,13 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     });
   }
 
-  /** Answers a request, or closes its connection. Never rejects. */
-  async take(request: HttpRequest, response: HttpResponse): Promise<void> {
+  /**
+   * Answers a request, or closes its connection. Never rejects.
+   *
+   * @param invite asks a client that waits for `100 Continue` for its body. It is not called for a
+   *   request that is refused without its body
+   */
+  async take(request: HttpRequest, response: HttpResponse, invite?: () => void): Promise<void> {
     const clientGone = new AbortController();
     this.#open.set(response, request);
     // Over HTTP/1.1 a request is closed as soon as it was read; its response is when the client is
@@ -154,14 +160,16 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     this.#requestCount += 1;
     let body: Promise<Uint8Array> | undefined;
     const readBody: ReadBody = (bytesMax, subject) => {
+      if (body === undefined && statedBytes(request) <= bytesMax) invite?.();
       body ??= this.#readBody(request, bytesMax, subject);
       return body;
     };
     try {
       const answer = await this.#answerOf(request, { readBody, signal: clientGone.signal });
+      if (body === undefined) invite?.();
       await this.#send(request, response, answer);
     } catch (error) {
-      if (!isEndedBy(clientGone.signal, error)) await this.refuse(request, response, error);
+      if (!isEndedBy(clientGone.signal, error)) await this.#refuse(request, response, error);
     } finally {
       this.#parts.end();
       body?.then(
@@ -173,8 +181,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     }
   }
 
-  /** Answers with an error. */
-  async refuse(request: HttpRequest, response: HttpResponse, thrown: unknown): Promise<void> {
+  async #refuse(request: HttpRequest, response: HttpResponse, thrown: unknown): Promise<void> {
     const { errorHeaders, failureEvent, observer } = this.#options;
     const error = clientError(thrown);
     if (error !== thrown || response.headersSent) {

@@ -10,18 +10,15 @@ import { errorBody } from '../../base/http-errors.ts';
 import type { Clock, Endpoint, Observer } from '../../index.ts';
 import {
   type Answer,
-  bodyTooLarge,
   jsonAnswer,
   listenAt,
   openRouter,
   openTlsMaterial,
   parseTarget,
   RouteServer,
-  statedBytes,
   type TlsMaterial,
 } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { keyValueLimits } from '../store/command.ts';
 import type { Caller } from './caller.ts';
 import { HttpConnections } from './connections.ts';
 import { shareWithOrigins } from './cors.ts';
@@ -143,15 +140,22 @@ async function openApi(
   });
   const connections = new HttpConnections(limits.connectionsMax);
   server.on('connection', (socket) => connections.admit(socket));
-  server.on('request', (request, response) => {
+  const take = (request: IncomingMessage, response: ServerResponse, invite?: () => void): void => {
     connections.noteRequest(request, response);
     if (state.isClosing) response.setHeader('connection', 'close');
     if (origins !== undefined && shareWithOrigins(origins, request, response)) return;
-    void routes.take(request, response);
-  });
+    void routes.take(request, response, invite);
+  };
+  server.on('request', take);
+  // Only the route knows how large a body it takes. A client that is not asked for its body may
+  // send it or not, so its connection cannot be used again.
   server.on('checkContinue', (request, response) => {
-    connections.noteRequest(request, response);
-    answerExpectation(state.guard, routes, request, response);
+    const { shouldKeepAlive } = response;
+    response.shouldKeepAlive = false;
+    take(request, response, () => {
+      response.shouldKeepAlive = shouldKeepAlive;
+      response.writeContinue();
+    });
   });
   server.on('clientError', (error, socket) => {
     answerInvalidRequest(state, routes, error, socket as Socket);
@@ -245,33 +249,6 @@ function answer(
 
 function refusal(code: 'SERVER_STARTING' | 'SERVER_CLOSING', reason: string): KommanderError {
   return new KommanderError(`${reason}; the call had no effect`, { code });
-}
-
-/** `Expect: 100-continue`: the client is not asked for a body that would be refused. */
-function answerExpectation(
-  guard: HttpGuard,
-  routes: RouteServer<HttpRoute, Caller>,
-  request: IncomingMessage,
-  response: ServerResponse,
-): void {
-  try {
-    authorize(guard, request);
-    const bytesMax = keyValueLimits.valueBytesMax;
-    const isJob = /^\/v1\/queues\/.*\/push(?:\?|$)/.test(request.url ?? '');
-    const subject =
-      request.method === 'PUT' && request.url?.startsWith('/v1/kv/')
-        ? 'value'
-        : isJob
-          ? 'job'
-          : 'body';
-    if (statedBytes(request) > bytesMax) throw bodyTooLarge(bytesMax, subject);
-  } catch (error) {
-    response.setHeader('connection', 'close');
-    void routes.refuse(request, response, error);
-    return;
-  }
-  response.writeContinue();
-  void routes.take(request, response);
 }
 
 const invalidRequestStatuses: Readonly<Record<string, string>> = {

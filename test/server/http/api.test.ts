@@ -387,6 +387,26 @@ test('a client that asks first is told 413 before it sends a body that is too la
   await client.closed;
 });
 
+test('a client that asks first may send as much as its route takes', async (t) => {
+  const { api } = await openFixture(t);
+  const head = (path: string, bytes: number): string =>
+    `POST ${path} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: ${bytes}\r\n\r\n`;
+  for (const [path, body, status, bytesMax] of [
+    ['/v1/import', '{"key":"k","value":"v"}', 200, 8_388_608],
+    ['/v1/transaction', '{"unknown":1}', 400, 4_194_304],
+  ] as const) {
+    const client = await rawClient(t, api.endpoint);
+    client.socket.write(head(path, 1_100_000));
+    await client.reads('HTTP/1.1 100 Continue');
+    client.socket.write(body.padEnd(1_100_000));
+    await client.reads(`HTTP/1.1 ${status} `);
+    client.socket.write(head(path, bytesMax + 1));
+    const answer = await client.reads(`larger than ${bytesMax} bytes`);
+    assert.ok(!answer.includes('100 Continue'));
+    await client.closed;
+  }
+});
+
 test('bytes that are no HTTP, too many headers and headers that never end get a JSON error', async (t) => {
   const { api } = await openFixture(t, { headersTimeoutMs: 200 });
   const cases: [string, string][] = [
