@@ -223,6 +223,10 @@ export const serverDecoders: readonly Decoder[] = [
       textSample(
         '{"key":"ä","value":"v","expiresAt":1800000000000}\r\n\n{"key":"b","valueBase64":"AP8="}',
       ),
+      textSample('[\n {"key":"a\\"]","value":"}"},{"key":"b","valueBase64":"AP8="}\n]'),
+      textSample(
+        '{"header":{"revision":5},"kvs":[{"key":"YQ==","mod_revision":4,"value":"AP8=","lease":7},{"key":"Yg=="}],"count":2}',
+      ),
       Buffer.from('\uFEFF{"key":"🦊","value":"","leased":true}\n', 'utf16le'),
     ],
     async decode(bytes) {

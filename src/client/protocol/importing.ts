@@ -7,6 +7,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import type { Imported } from '../api.ts';
 import type { KeyLine } from './key-lines.ts';
 import { keyTtls } from './lifetimes.ts';
+import { type Place, placeText } from './text-lines.ts';
 
 export interface Importer {
   put(line: KeyLine, ttlMs: number | undefined): Promise<unknown>;
@@ -23,19 +24,22 @@ export async function importKeys(
   batches: AsyncIterable<readonly KeyLine[]> | Iterable<readonly KeyLine[]>,
 ): Promise<Imported> {
   let [written, skipped] = [0, 0];
+  let last: Place | undefined;
   try {
     for await (const batch of batches) {
       const nowMs = importer.nowMs();
       const unleased = batch.filter(({ leased }) => !leased);
       await writeBatch(importer, unleased, nowMs);
       const liveCount = unleased.filter((each) => !isOver(each, nowMs)).length;
+      last = batch.at(-1);
       written += liveCount;
       skipped += batch.length - liveCount;
       importer.onProgress?.({ written, skipped });
     }
   } catch (error) {
-    if (!isKommanderError(error, 'INVALID_LINE') || written + skipped === 0) throw error;
-    throw stoppedAt(error.details.line, error, `${error.message}. The lines before it are written`);
+    if (!isKommanderError(error, 'INVALID_LINE') || last === undefined) throw error;
+    const message = `${error.message}. The ${unitOf(last)} before it are written`;
+    throw stoppedAt(error.details.line, error, message);
   }
   return { written, skipped };
 }
@@ -57,9 +61,13 @@ async function writeBatch(
   if (failed === undefined) return;
   const error: unknown = failed.reason;
   if (!isKommanderError(error)) throw error;
-  const line = batch[0]?.line ?? 1;
-  const message = `${error.message}. The lines before line ${line} are written, and perhaps some later ones; the import can be repeated`;
-  throw stoppedAt(line, error, message);
+  const first: Place = batch[0] ?? { line: 1 };
+  const message = `${error.message}. The ${unitOf(first)} before ${placeText(first)} are written, and perhaps some later ones; the import can be repeated`;
+  throw stoppedAt(first.line, error, message);
+}
+
+function unitOf({ item }: Place): string {
+  return item === undefined ? 'lines' : 'items';
 }
 
 function isOver({ expiresAt = Infinity }: KeyLine, nowMs: number): boolean {

@@ -64,6 +64,77 @@ test('a bad line is named by its number, with what to do', async () => {
   }
 });
 
+/** What `etcdctl get --prefix config -w json` of etcd 3.4 has printed. */
+const ofEtcd =
+  '{"header":{"cluster_id":15118495548433857066,"member_id":13668033151171901709,"revision":5,"raft_term":2},"kvs":[{"key":"Y29uZmlnL2J5dGVz","create_revision":4,"mod_revision":4,"version":1,"value":"AP8="},{"key":"Y29uZmlnL2VtcHR5","create_revision":3,"mod_revision":3,"version":1},{"key":"Y29uZmlnL25hbWU=","create_revision":2,"mod_revision":2,"version":1,"value":"Wm/DqyDwn6aK"},{"key":"Y29uZmlnL293bmVy","create_revision":5,"mod_revision":5,"version":1,"value":"YQ==","lease":4111120932872113928}],"count":4}';
+
+/** In several layouts and encodings, whole and byte by byte. */
+async function readAlike(json: string): Promise<unknown[]> {
+  const keysIn = async (source: ImportSource) =>
+    (await read(source)).map(({ key, value, leased }) => [key, leased ?? Buffer.from(value)]);
+  const wanted = await keysIn(json);
+  const indented = JSON.stringify(JSON.parse(json), null, '\t').replaceAll('\n', '\r\n');
+  for (const text of [`\uFEFF\n${json}\n\u001a`, `\uFEFF${indented}`])
+    for (const file of [Buffer.from(text), Buffer.from(text, 'utf16le')]) {
+      assert.deepEqual(await keysIn(file), wanted);
+      assert.deepEqual(await keysIn([...file].map((byte) => Uint8Array.of(byte))), wanted);
+    }
+  assert.deepEqual(await keysIn(`${indented}\n${indented}`), [...wanted, ...wanted]);
+  return wanted;
+}
+
+test('a JSON array means the same as its items in lines, whatever their strings hold', async () => {
+  const tricky = { key: '"kvs":[{\\', value: '\\"}],' };
+  assert.deepEqual(await readAlike(`[${good},${JSON.stringify(tricky)}]`), [
+    ['ä🦊', Buffer.from(' x\r\n')],
+    [tricky.key, Buffer.from(tricky.value)],
+  ]);
+  assert.deepEqual(await readAlike('[]'), []);
+  assert.equal((await readAlike(good)).length, 1);
+});
+
+test('the output of etcdctl gives its keys and values, and marks those of leases', async () => {
+  const wanted = [
+    ['config/bytes', Buffer.of(0, 255)],
+    ['config/empty', Buffer.of()],
+    ['config/name', Buffer.from('Zoë 🦊')],
+    ['config/owner', true],
+  ];
+  assert.deepEqual(await readAlike(ofEtcd), wanted);
+  assert.deepEqual(await readAlike(JSON.stringify(JSON.parse(ofEtcd).kvs)), wanted);
+  assert.deepEqual(await readAlike('{"header":{"revision":5}}'), []);
+  assert.deepEqual(await readAlike('{"kvs":[{"key":"YQ==","value":""}]}'), [['a', Buffer.of()]]);
+});
+
+test('a document may be larger than a line, but an item may not', async () => {
+  const item = JSON.stringify({ key: 'k', value: 'a'.repeat(1_000_000) });
+  assert.equal((await read(`[${Array(9).fill(item)}]`)).length, 9);
+  await assert.rejects(read(`[{${' '.repeat(lineBytesMax)}}]`), /more than 8388608 bytes/);
+});
+
+test('a bad document is refused with its line and item', async () => {
+  const valueless = Array(importBatch.linesMax).fill('{"key":"YQ=="}');
+  const cases: [string, RegExp][] = [
+    [`[${good},\n{"key":"a"}]`, /^line 2, item 2: it needs either/],
+    [`[${good},{"key":"a",}]`, /^line 1, item 2: it is not a JSON object/],
+    [`[${good} ${good}]`, /^line 1, item 2: expected "," or "]"/],
+    [`[${good},]`, /^line 1, item 2: expected an object/],
+    ['[["a","b"]]', /^line 1, item 1: expected an object/],
+    [`[${good}]]`, /^line 1: expected an object/],
+    [`[\n${good}`, /^line 2: the file ends in the middle/],
+    ['[{"key":"a\n}]', /^line 1: a string lacks/],
+    [`{\n"keys":[${good}]}`, /^line 2: the keys must be in the outermost array/],
+    [ofEtcd.slice(0, -1), /ends in the middle/],
+    [ofEtcd.replace('"count"', '"other"'), /unknown field/],
+    [ofEtcd.replace('Y29uZmlnL25hbWU=', '/w=='), /item 3: the key "\/w==" is not UTF-8/],
+    [ofEtcd.replace('AP8=', 'text!'), /item 1: .* must be base64/],
+    [ofEtcd.replaceAll(/,"value":".*?"/g, ''), /item 1: .* without --keys-only/],
+    [`{"kvs":[${valueless},{"key":"YQ==","value":"YQ=="}]}`, /without --keys-only/],
+  ];
+  for (const [bad, message] of cases)
+    await assert.rejects(read(bad), { code: 'INVALID_LINE', message });
+});
+
 test('an import writes the last line of a key, and an error says which lines are written', async () => {
   const { linesMax } = importBatch;
   const text = Array.from({ length: linesMax + 2 }, (_, at) => `{"key":"k","value":"${at + 1}"}\n`);

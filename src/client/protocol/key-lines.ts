@@ -1,23 +1,30 @@
 // Keys as JSON lines: what an export writes, and what an import reads, in the client and in the
-// server. A file may have passed through an editor or a shell of any system. The contract is
+// server. An import also reads a JSON array of such objects, and what `etcdctl get -w json` prints.
+// A file may have passed through an editor or a shell of any system. The contract is
 // docs/reference/ranges.md.
 
-import { utf8Bytes } from '../../base/bytes.ts';
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { harmless, shownJson } from '../../base/shown-json.ts';
 import type { Expiry, ImportSource } from '../api.ts';
 import { bytesIn, type Fields } from './answers.ts';
 import type { ValueFields } from './batch.ts';
+import { beginsDocument, JsonCutter } from './json-items.ts';
 import { isBase64, keyValueLimits } from './limits.ts';
-import { badLine, textLines } from './text-lines.ts';
+import {
+  badLine,
+  joined,
+  LineCutter,
+  type Place,
+  type TextItem,
+  utf8Pieces,
+} from './text-lines.ts';
 
 /** The lines of an import that are written at the same time, and about their characters. */
 export const importBatch = { linesMax: 1_000, charsMax: 4_194_304 } as const;
 
-export interface KeyLine extends Expiry {
-  /** From 1. */
-  readonly line: number;
+export interface KeyLine extends Expiry, Place {
   readonly key: string;
   readonly value: string | Uint8Array;
 }
@@ -27,6 +34,8 @@ const fieldNames = ['key', 'value', 'valueBase64', 'expiresAt', 'leased'];
 const knownNames = new Set([...fieldNames, 'partition', 'index', 'term', 'bytes']);
 /** In milliseconds this is in 1973, and in seconds far in the future. */
 const expiresAtMin = 1e11;
+/** A file that begins with more blanks than this is taken to be one of lines. */
+const headBytesMax = 1_024;
 
 /** The line of a key; none for a key of a lease, which has no meaning without its owner. */
 export function exportLine(listed: { readonly key: string } & ValueFields & Expiry): string {
@@ -41,38 +50,99 @@ export function exportLine(listed: { readonly key: string } & ValueFields & Expi
 export async function* keyLines(source: ImportSource): AsyncGenerator<readonly KeyLine[], void> {
   let batch: KeyLine[] = [];
   let chars = 0;
+  // etcd leaves an empty value out, as `--keys-only` does with all. To import such a listing would
+  // empty every key, so a batch waits for the proof that the file has values.
+  let hasValues = false;
+  let valueless: Place | undefined;
   try {
-    for await (const lines of textLines(source)) {
-      for (const { line, text } of lines) {
-        batch.push(keyLineOf(line, text));
+    for await (const items of itemsOf(source)) {
+      for (const { text, isOfEtcd, ...place } of items) {
+        const fields = objectIn(place, text);
+        if (!isOfEtcd && isEtcdEnvelope(fields)) continue;
+        const isEncoded = isOfEtcd || 'mod_revision' in fields;
+        const found = keyLineOf(place, isEncoded ? fieldsOfEtcd(place, fields) : fields);
+        hasValues ||= !isEncoded || typeof fields.value === 'string';
+        valueless = hasValues ? undefined : (valueless ?? (found.leased ? undefined : place));
+        batch.push(found);
         chars += text.length;
         if (batch.length < importBatch.linesMax && chars < importBatch.charsMax) continue;
+        if (valueless !== undefined) throw lacksValues(valueless);
         yield batch;
         [batch, chars] = [[], 0];
       }
     }
   } catch (error) {
-    if (error instanceof KommanderError && batch.length > 0) yield batch;
+    if (error instanceof KommanderError && batch.length > 0 && !valueless) yield batch;
     throw error;
   }
+  if (valueless !== undefined) throw lacksValues(valueless);
   if (batch.length > 0) yield batch;
 }
 
-function keyLineOf(line: number, text: string): KeyLine {
-  const fields = objectIn(line, text);
+/** The lines or the items of each piece, lazily. The beginning of the file tells which it has. */
+async function* itemsOf(source: ImportSource): AsyncGenerator<Iterable<TextItem>, void> {
+  let cutter: LineCutter | JsonCutter | undefined;
+  let head: Uint8Array = new Uint8Array(0);
+  const chosen = (): LineCutter | JsonCutter =>
+    beginsDocument(new TextDecoder().decode(head)) ? new JsonCutter() : new LineCutter();
+  for await (const piece of utf8Pieces(source, () => cutter?.line ?? 1)) {
+    if (cutter !== undefined) {
+      yield cutter.itemsOf(piece);
+      continue;
+    }
+    head = joined([head, piece]);
+    if (head.length < headBytesMax && !/\S.{15}/s.test(new TextDecoder().decode(head))) continue;
+    cutter = chosen();
+    yield cutter.itemsOf(head);
+  }
+  if (cutter === undefined) {
+    cutter = chosen();
+    yield cutter.itemsOf(head);
+  }
+  yield cutter.end();
+}
+
+/** What is left of an answer of etcd when its keys are taken out. */
+function isEtcdEnvelope({ header, kvs, count, more, ...others }: Fields): boolean {
+  const hasKeys = Array.isArray(kvs) ? kvs.length > 0 : (kvs ?? undefined) !== undefined;
+  return (header ?? kvs) !== undefined && !hasKeys && Object.keys(others).length === 0;
+}
+
+/** Key and value are in base64. The revisions mean nothing in another store. */
+function fieldsOfEtcd(place: Place, { key, value, lease }: Fields): Fields {
+  const valueBase64 = value ?? '';
+  if (!isBase64(key) || !isBase64(valueBase64))
+    throw badLine(place, '"key" and "value" of etcd must be base64 with padding');
+  try {
+    const text = utf8Text(bytesIn({ valueBase64: key }) ?? new Uint8Array(0));
+    return { key: text, valueBase64, leased: Number(lease ?? 0) !== 0 };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw badLine(place, `the key ${shownJson(key, 64)} is not UTF-8, which all keys must be here`);
+  }
+}
+
+function lacksValues(place: Place): KommanderError {
+  return badLine(
+    place,
+    `the keys have no values: run etcdctl without --keys-only, or, if they are empty, say so with jq '.kvs[].value //= ""'`,
+  );
+}
+
+function keyLineOf(place: Place, fields: Fields): KeyLine {
   for (const name in fields) {
     if (knownNames.has(name)) continue;
-    throw badLine(line, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
+    throw badLine(place, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
   }
   const { key } = fields;
   const { keyBytesMax } = keyValueLimits;
   if (typeof key !== 'string' || key === '' || !fits(key, keyBytesMax))
-    throw badLine(line, `"key" must be a string of 1 to ${keyBytesMax} bytes of UTF-8`);
-  return { line, key, value: valueIn(line, fields), ...expiryIn(line, fields) };
+    throw badLine(place, `"key" must be a string of 1 to ${keyBytesMax} bytes of UTF-8`);
+  return { ...place, key, value: valueIn(place, fields), ...expiryIn(place, fields) };
 }
 
-function objectIn(line: number, text: string): Fields {
-  const advice = 'each line must be one whole object, such as {"key":"a","value":"b"}';
+function objectIn(place: Place, text: string): Fields {
+  const advice = `each ${place.item ? 'item' : 'line'} must be one whole object, such as {"key":"a","value":"b"}`;
   let parsed: unknown;
   let reason = '';
   try {
@@ -83,34 +153,38 @@ function objectIn(line: number, text: string): Fields {
   }
   if (isObject(parsed) && !Array.isArray(parsed)) return parsed;
   if (text.startsWith('['))
-    throw badLine(line, `it begins an array, but ${advice}; convert the file with jq -c '.[]'`);
-  if (text === '{') throw badLine(line, `${advice}; convert the file with jq -c .`);
-  throw badLine(line, `it is not a JSON object${reason}; ${advice}`);
+    throw badLine(
+      place,
+      `it begins an array in a file of lines; convert that part with jq -c '.[]'`,
+    );
+  if (text === '{') throw badLine(place, `${advice}; convert the file with jq -c .`);
+  throw badLine(place, `it is not a JSON object${reason}; ${advice}`);
 }
 
 /** Tools that write tables as JSON put `null` in the place of an absent field. */
-function valueIn(line: number, fields: Fields): string | Uint8Array {
+function valueIn(place: Place, fields: Fields): string | Uint8Array {
   const [value, valueBase64] = [fields.value ?? undefined, fields.valueBase64 ?? undefined];
   if ((value === undefined) === (valueBase64 === undefined))
-    throw badLine(line, 'it needs either "value" or "valueBase64"');
+    throw badLine(place, 'it needs either "value" or "valueBase64"');
   if (valueBase64 !== undefined && !isBase64(valueBase64))
-    throw badLine(line, '"valueBase64" must be base64 with padding');
+    throw badLine(place, '"valueBase64" must be base64 with padding');
   if (value !== undefined && (typeof value !== 'string' || !value.isWellFormed()))
-    throw badLine(line, '"value" must be a string without lone surrogates; put JSON in quotes');
+    throw badLine(place, '"value" must be a string without lone surrogates; put JSON in quotes');
   const found = value ?? bytesIn({ valueBase64 });
   const { valueBytesMax } = keyValueLimits;
   if (found !== undefined && fits(found, valueBytesMax)) return found;
-  throw badLine(line, `the value has more than ${valueBytesMax} bytes`);
+  throw badLine(place, `the value has more than ${valueBytesMax} bytes`);
 }
 
-function expiryIn(line: number, { expiresAt, leased }: Fields): Expiry | undefined {
-  if (typeof (leased ?? false) !== 'boolean') throw badLine(line, '"leased" must be true or false');
+function expiryIn(place: Place, { expiresAt, leased }: Fields): Expiry | undefined {
+  if (typeof (leased ?? false) !== 'boolean')
+    throw badLine(place, '"leased" must be true or false');
   if (leased === true) return { leased };
   if (expiresAt === undefined || expiresAt === null) return undefined;
   if (typeof expiresAt === 'number' && Number.isSafeInteger(expiresAt) && expiresAt >= expiresAtMin)
     return { expiresAt };
   const found = shownJson(expiresAt, 64);
-  throw badLine(line, `"expiresAt" must be whole milliseconds since 1970, but is ${found}`);
+  throw badLine(place, `"expiresAt" must be whole milliseconds since 1970, but is ${found}`);
 }
 
 function fits(value: string | Uint8Array, bytesMax: number): boolean {

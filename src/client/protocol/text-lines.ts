@@ -16,35 +16,40 @@ const [lineFeed, carriageReturn] = [10, 13];
 const strictDecoder = new TextDecoder('utf-8', { fatal: true });
 type Decoder = typeof strictDecoder;
 
-export interface TextLine {
-  /** From 1. */
+/** Both count from 1. */
+export interface Place {
   readonly line: number;
-  /** Not empty, and without blanks or a byte order mark around it. */
-  readonly text: string;
+  /** Only within a JSON array, all of which may be in one line. */
+  readonly item?: number;
 }
 
-export function badLine(line: number, problem: string): KommanderError {
-  return new KommanderError(`line ${line}: ${problem}`, {
+export interface TextItem extends Place {
+  /** Not empty, and without blanks or a byte order mark around it. */
+  readonly text: string;
+  /** Whether it stands in an answer of etcd. */
+  readonly isOfEtcd?: boolean;
+}
+
+export function placeText({ line, item }: Place): string {
+  return item === undefined ? `line ${line}` : `line ${line}, item ${item}`;
+}
+
+export function badLine(place: Place, problem: string): KommanderError {
+  return new KommanderError(`${placeText(place)}: ${problem}`, {
     code: 'INVALID_LINE',
-    details: { line },
+    details: { line: place.line },
   });
 }
 
-/** The lines that are not blank, those of each piece lazily. @throws INVALID_LINE */
-export async function* textLines(source: ImportSource): AsyncGenerator<Iterable<TextLine>, void> {
-  const cutter = new LineCutter();
-  for await (const piece of utf8Pieces(source, () => cutter.line)) yield cutter.linesOf(piece);
-  yield cutter.linesOf(Uint8Array.of(lineFeed));
-}
-
-class LineCutter {
+/** Gives the lines that are not blank. */
+export class LineCutter {
   /** The number of the unfinished line. */
   line = 1;
-  #rest: Uint8Array[] = [];
-  #restBytes = 0;
   #lastByte = 0;
+  readonly #held = new HeldText();
 
-  *linesOf(piece: Uint8Array): Generator<TextLine, void> {
+  /** @throws INVALID_LINE */
+  *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
     let start = 0;
     for (let at = 0; at < piece.length; at++) {
       const byte = piece[at];
@@ -52,33 +57,45 @@ class LineCutter {
       const isSecondHalf =
         byte === lineFeed && (piece[at - 1] ?? this.#lastByte) === carriageReturn;
       if (!isSecondHalf) {
-        const text = this.#textOf(piece.subarray(start, at));
+        const text = this.#held.take(piece.subarray(start, at), this.line);
         if (text !== '') yield { line: this.line, text };
         this.line += 1;
       }
       start = at + 1;
     }
     this.#lastByte = piece.at(-1) ?? this.#lastByte;
-    // The source may overwrite its piece.
-    if (start < piece.length) this.#keep(new Uint8Array(piece.subarray(start)));
+    if (start < piece.length) this.#held.keep(piece.subarray(start), this.line);
   }
 
-  #keep(part: Uint8Array): void {
-    this.#rest.push(part);
+  /** @throws INVALID_LINE */
+  end(): Iterable<TextItem> {
+    return this.itemsOf(Uint8Array.of(lineFeed));
+  }
+}
+
+/** The bytes of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE. */
+export class HeldText {
+  #rest: Uint8Array[] = [];
+  #restBytes = 0;
+
+  keep(part: Uint8Array, line: number): void {
+    // The source may overwrite its piece.
+    this.#rest.push(new Uint8Array(part));
     this.#restBytes += part.length;
     if (this.#restBytes > lineBytesMax)
-      throw badLine(this.line, `it has more than ${lineBytesMax} bytes; is it the right file?`);
+      throw badLine({ line }, `it has more than ${lineBytesMax} bytes; is it the right file?`);
   }
 
-  #textOf(end: Uint8Array): string {
+  /** The text of what is held and of `end`, trimmed. */
+  take(end: Uint8Array, line: number): string {
     let bytes = end;
     if (this.#restBytes > 0) {
-      this.#keep(end);
+      this.keep(end, line);
       bytes = joined(this.#rest);
       [this.#rest, this.#restBytes] = [[], 0];
     }
     if (bytes[0] === 0x1f && bytes[1] === 0x8b)
-      throw badLine(this.line, 'the file is compressed: pass it through gunzip');
+      throw badLine({ line }, 'the file is compressed: pass it through gunzip');
     try {
       const text = strictDecoder.decode(bytes).trim();
       // Some programs of Windows end a file with Ctrl-Z.
@@ -86,11 +103,15 @@ class LineCutter {
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
     }
-    throw badEncoding(this.line);
+    throw badEncoding(line);
   }
 }
 
-async function* utf8Pieces(source: ImportSource, line: () => number): AsyncGenerator<Uint8Array> {
+/** The source as UTF-8, in pieces of a bounded size. @throws INVALID_LINE, INVALID_ARGUMENT */
+export async function* utf8Pieces(
+  source: ImportSource,
+  line: () => number,
+): AsyncGenerator<Uint8Array> {
   /** Until there are two bytes to tell the encoding. */
   let head: Uint8Array | undefined = new Uint8Array(0);
   let utf16: Decoder | undefined;
@@ -132,7 +153,7 @@ function bytesOf(piece: unknown): Uint8Array {
   throw invalidArgument('source', `the source must be ${expected}`);
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array {
+export function joined(parts: readonly Uint8Array[]): Uint8Array {
   const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let at = 0;
   for (const part of parts) {
@@ -143,5 +164,5 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 function badEncoding(line: number): KommanderError {
-  return badLine(line, 'it is not UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8');
+  return badLine({ line }, 'it is not UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8');
 }

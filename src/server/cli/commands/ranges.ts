@@ -69,8 +69,11 @@ export function addRangeCommands(program: Command): void {
     name: 'import',
     summary: 'write the keys of an export',
     description:
-      'Write the keys in FILE, or in standard input, over those that exist. A file is checked as a whole before its first line is written.',
-    examples: { 'Load an export': 'kommander import keys.jsonl' },
+      'Write the keys in FILE, or in standard input, over those that exist. It takes lines of JSON, a JSON array, or the output of "etcdctl get -w json". A file is checked as a whole before its first key is written.',
+    examples: {
+      'Load an export': 'kommander import keys.jsonl',
+      'Load what "etcdctl get --prefix \'\' -w json" has printed': 'kommander import etcd.json',
+    },
   })
     .argument('[FILE]')
     .action(importKeys);

@@ -1,0 +1,125 @@
+// Cuts a stream of JSON documents into their items, without holding a document: an array into its
+// objects, and an answer of etcd into those of `kvs`. Any other object is an item itself. Only
+// strings and brackets are followed here; `JSON.parse` checks the rest.
+
+import { badLine, HeldText, type TextItem } from './text-lines.ts';
+
+const [lineFeed, carriageReturn, quote, backslash] = [10, 13, 34, 92];
+const blanks = ' \t\n\r';
+/** The bytes of a byte order mark, and the Ctrl-Z with which programs of Windows end a file. */
+const marks = '\u00ef\u00bb\u00bf\u001a';
+
+/** The array whose items are being cut. */
+interface List {
+  readonly depth: number;
+  last: '[' | 'item' | ',';
+}
+
+/** Whether a file that begins with this text is made of documents, and not of lines. */
+export function beginsDocument(head: string): boolean {
+  return /^\s*(?:\[|\{[ \t]*(?:[\r\n]|"(?:header|kvs|count|more)"))/.test(head);
+}
+
+export class JsonCutter {
+  /** The number of the line that is being read. */
+  line = 1;
+  /** Where the item or document began whose bytes are held. */
+  #firstLine = 1;
+  #itemCount = 0;
+  #depth = 0;
+  #list: List | undefined;
+  /** The text of an answer of etcd up to its `kvs`. */
+  #head: string | undefined;
+  #isInString = false;
+  #isEscaped = false;
+  #lastByte = 0;
+  readonly #held = new HeldText();
+
+  /** @throws INVALID_LINE */
+  *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
+    let start = 0;
+    for (let at = 0; at < piece.length; at++) {
+      const byte = piece[at] ?? 0;
+      if (byte === carriageReturn || (byte === lineFeed && this.#lastByte !== carriageReturn)) {
+        if (this.#isInString) throw badLine(this, 'a string lacks its closing quote');
+        this.line += 1;
+      }
+      this.#lastByte = byte;
+      if (this.#isInString) {
+        this.#isInString = this.#isEscaped || byte !== quote;
+        this.#isEscaped = !this.#isEscaped && byte === backslash;
+        continue;
+      }
+      const sign = String.fromCharCode(byte);
+      if (!this.#isHolding()) {
+        start = at;
+        this.#passBetween(sign);
+      } else if (byte === quote) this.#isInString = true;
+      else if (sign === '{' || sign === '[') {
+        this.#depth += 1;
+        if (sign === '{' || this.#depth > 2 || this.#list || this.#head) continue;
+        this.#openArray(piece.subarray(start, at));
+        start = at;
+      } else if (sign === '}' || sign === ']') {
+        this.#depth -= 1;
+        if (!this.#isHolding()) yield this.#itemEndingWith(piece.subarray(start, at + 1));
+      }
+    }
+    if (this.#isHolding()) this.#held.keep(piece.subarray(start), this.#firstLine);
+  }
+
+  /** @throws INVALID_LINE */
+  end(): TextItem[] {
+    if (this.#depth === 0) return [];
+    throw badLine(this, 'the file ends in the middle of its JSON; was it cut off?');
+  }
+
+  #isHolding(): boolean {
+    return this.#depth > (this.#list?.depth ?? 0);
+  }
+
+  /** Takes a character between documents, or between the items of a list. */
+  #passBetween(sign: string): void {
+    const list = this.#list;
+    if (blanks.includes(sign) || (list === undefined && marks.includes(sign))) return;
+    if (sign === '{' && list?.last !== 'item') {
+      this.#depth += 1;
+      this.#firstLine = this.line;
+    } else if (sign === '[' && list === undefined) {
+      this.#depth = 1;
+      this.#list = { depth: 1, last: '[' };
+    } else if (sign === ',' && list?.last === 'item') list.last = ',';
+    else if (sign === ']' && list !== undefined && list.last !== ',') {
+      this.#depth -= 1;
+      this.#list = undefined;
+    } else {
+      const place = { line: this.line, ...(list && { item: this.#itemCount + 1 }) };
+      const expected =
+        list?.last === 'item'
+          ? '"," or "]" before it'
+          : 'an object, such as {"key":"a","value":"b"}';
+      throw badLine(place, `expected ${expected}`);
+    }
+  }
+
+  /** An array begins in the outermost object, after these bytes. */
+  #openArray(before: Uint8Array): void {
+    const head = this.#held.take(before, this.#firstLine);
+    if (!/"kvs"\s*:$/.test(head))
+      throw badLine(this, 'the keys must be in the outermost array, or in "kvs" as etcd has them');
+    this.#head = `${head}[`;
+    this.#list = { depth: 2, last: '[' };
+  }
+
+  #itemEndingWith(end: Uint8Array): TextItem {
+    const [line, head, list] = [this.#firstLine, this.#head, this.#list];
+    const text = this.#held.take(end, line);
+    if (list === undefined) {
+      this.#head = undefined;
+      return { line, text: (head ?? '') + text };
+    }
+    list.last = 'item';
+    this.#itemCount += 1;
+    return { line, item: this.#itemCount, text, isOfEtcd: head !== undefined };
+  }
+}
