@@ -1,11 +1,12 @@
 // The demo's cluster: starts, kills, restarts and stops its processes, and asks them for their
 // status twice a second to see which node leads which partition and whether all are healthy.
 
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import type { StatusJson } from '../http/json/status.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetAt } from '../remote/target.ts';
 import { pause, waitUntil } from '../remote/waiting.ts';
+import { ErrorOfLines } from '../terminal/failure.ts';
 import { LeaderTracker } from './leader-tracker.ts';
 import { NodeProcess, type NodeProcessOptions } from './node-process.ts';
 
@@ -127,7 +128,7 @@ export async function mustBecomeHealthy(
 ): Promise<void> {
   if (await cluster.becomesHealthy(waitMs, signal)) return;
   const logs = cluster.nodes.map((node) => `--- ${node.logFile}\n${node.logTail()}`).join('\n');
-  throw new KommanderError(`the cluster is not healthy after ${waitMs} ms:\n${logs}`, {
+  throw new ErrorOfLines(`the cluster is not healthy after ${waitMs} ms:\n${logs}`, {
     code: 'NO_LEADER',
   });
 }

@@ -3,10 +3,10 @@
 
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { forkNode, type NodeChild, type NodeExit } from '../../processes/index.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
+import { ErrorOfLines } from '../terminal/failure.ts';
 import type { NodePorts } from './free-ports.ts';
 
 export interface NodeProcessOptions {
@@ -77,7 +77,7 @@ export class NodeProcess {
     if (isReady) this.#state = 'running';
     if (isReady || (await wasAskedToEnd)) return;
     const { reason } = await child.exited;
-    throw new KommanderError(
+    throw new ErrorOfLines(
       `node ${nodeId} did not get ready (${reason}); the end of its log:\n${this.logTail()}`,
       { code: 'INTERNAL_ERROR', details: { nodeId } },
     );

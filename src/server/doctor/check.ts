@@ -1,9 +1,8 @@
 // The result of one check of `kommander doctor`, and how results are printed.
 
 import { isKommanderError } from '../../base/errors.ts';
-import { harmless } from '../../base/shown-json.ts';
 import { isSystemError } from '../../base/thrown.ts';
-import { alignedLines } from '../terminal/table.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
 
 /** In the order of the output. */
 export const checkNames = [
@@ -66,14 +65,15 @@ export function inOrder(checks: readonly Check[]): Check[] {
 }
 
 export function examinationText({ nodeId, isRunning, checks }: Examination): string {
-  const rows = checks.flatMap(({ name, verdict, found, nextStep }) => [
-    [verdict === 'failed' || verdict === 'warning' ? verdict.toUpperCase() : verdict, name, found],
-    ...(nextStep === undefined ? [] : [['', '', `-> ${nextStep}`]]),
-  ]);
+  const rows = checks.flatMap(({ name, verdict, found, nextStep }) => {
+    const label = verdict === 'failed' || verdict === 'warning' ? verdict.toUpperCase() : verdict;
+    const lines = [...found.split('\n'), ...(nextStep === undefined ? [] : [`-> ${nextStep}`])];
+    return lines.map((line, at) => (at === 0 ? [label, name, line] : ['', '', line]));
+  });
   const counts = ['failed', 'warning', 'ok', 'unchecked'].map((verdict) => {
     const count = checks.filter((check) => check.verdict === verdict).length;
     return `${count} ${verdict}${verdict === 'warning' && count !== 1 ? 's' : ''}`;
   });
   const state = `Node ${nodeId} is ${isRunning ? 'running' : 'not running'}`;
-  return harmless(`${alignedLines(rows).join('\n')}\n\n${state}: ${counts.join(', ')}.\n`);
+  return linesText([...alignedLines(rows), '', `${state}: ${counts.join(', ')}.`]);
 }

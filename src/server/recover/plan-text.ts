@@ -3,7 +3,7 @@
 import { formatTimestamp, type PartitionId } from '../../index.ts';
 import { memberIds, type Plan } from '../../offline/index.ts';
 import { hashEnd } from '../store/command.ts';
-import { alignedLines } from '../terminal/table.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
 
 type Prospect = Plan['partitions'][number];
 
@@ -22,9 +22,7 @@ export function planText(plan: Plan): string {
   const warnings = plan.warnings.map(
     ({ partitionIds, text }) => `Warning, ${partitionsText(partitionIds)}: ${text}.`,
   );
-  return [head, tableOf(plan), [...verdictsOf(plan), ...warnings]]
-    .map((lines) => `${lines.join('\n')}\n`)
-    .join('\n');
+  return [head, tableOf(plan), [...verdictsOf(plan), ...warnings]].map(linesText).join('\n');
 }
 
 export function partitionsText(ids: readonly PartitionId[]): string {

@@ -20,6 +20,7 @@ import { jsonOf } from '../remote/requests.ts';
 import { type Target, targetAt, targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
+import { linesText } from '../terminal/table.ts';
 import { partitionsText } from './plan-text.ts';
 
 interface Check {
@@ -51,10 +52,10 @@ export async function runVerify(
   const success = paths.length > 0 ? 'has every entry and snapshot' : 'has applied its partitions';
   const lines = checks.flatMap(({ subject, nodeId, problems }) =>
     problems.length === 0
-      ? `${subject}: node ${nodeId} ${success} of plan ${plan.id}\n`
-      : problems.map((problem) => `${subject}: FAILED: ${problem}\n`),
+      ? `${subject}: node ${nodeId} ${success} of plan ${plan.id}`
+      : problems.map((problem) => `${subject}: FAILED: ${problem}`),
   );
-  show(command, { id: plan.id, isVerified, checks }, () => lines.join(''));
+  show(command, { id: plan.id, isVerified, checks }, () => linesText(lines));
   if (!isVerified) process.exitCode = 1;
 }
 

@@ -3,10 +3,10 @@
 import { type Command, CommanderError } from 'commander';
 import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
-import { harmless } from '../../base/shown-json.ts';
 import { stackOf } from '../../base/thrown.ts';
 import { lastingExitCodes } from '../../processes/index.ts';
 import { isAllJson, printError } from './output.ts';
+import { linesText } from './table.ts';
 
 export const exitCodes = {
   done: 0,
@@ -19,6 +19,12 @@ export const exitCodes = {
   /** The lease was lost, and the program under it was stopped. */
   lost: 76,
 } as const;
+
+/**
+ * An error whose message has line breaks of its own, as those about the usage have. In any other,
+ * a line break comes from a name or a key, and is escaped.
+ */
+export class ErrorOfLines extends KommanderError {}
 
 /** Prints what went wrong and returns the exit code. */
 export function reportFailure(command: Command, error: unknown): number {
@@ -54,8 +60,10 @@ function jsonOf(error: KommanderError): string {
 
 function textOf(error: KommanderError): string {
   const cause = causeOf(error);
-  const causeLine = cause === undefined ? '' : `  cause: ${cause}\n`;
-  return harmless(`kommander: ${error.message} (${error.code})\n${causeLine}`);
+  const text = `kommander: ${error.message} (${error.code})`;
+  const hasLines = error instanceof ErrorOfLines || error.code === 'INVALID_OPTION';
+  const lines = hasLines ? text.split('\n') : [text];
+  return linesText(cause === undefined ? lines : [...lines, `  cause: ${cause}`]);
 }
 
 /** The message of the cause; undefined if the error's own message contains it already. */

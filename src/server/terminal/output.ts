@@ -6,6 +6,7 @@ import type { Command } from 'commander';
 import { FreeKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { linesText } from './table.ts';
 
 /**
  * Whether the terminal's last line shows progress, and must be erased before anything is printed.
@@ -57,9 +58,9 @@ export function show<Json>(command: Command, json: Json, textOf: (json: Json) =>
   print(isJson(command) ? jsonLine(json) : textOf(json));
 }
 
-/** Prints a remark, given without a newline, on standard error. */
-export function note(command: Command, text: string): void {
-  printError(isAllJson(command) ? jsonLine({ note: text }) : `${harmless(text)}\n`);
+/** Prints a remark on standard error. */
+export function note(command: Command, ...lines: readonly string[]): void {
+  printError(isAllJson(command) ? jsonLine({ note: lines.join('\n') }) : linesText(lines));
 }
 
 export function jsonLine(json: unknown): string {

@@ -3,10 +3,10 @@
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
-import { harmless } from '../../base/shown-json.ts';
 import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { isAllJson, jsonLine, printError, setStatusLine } from './output.ts';
+import { oneLine } from './table.ts';
 
 const redrawMs = 500;
 const logMs = 10_000;
@@ -32,7 +32,7 @@ export async function withProgress<Result>(
   function draw(): void {
     const nowMs = systemClock.monotonicMs();
     const seconds = Math.floor((nowMs - startMs) / 1_000);
-    const line = harmless(`${text} (${seconds} s)`);
+    const line = oneLine(`${text} (${seconds} s)`);
     if (isRedrawn) setStatusLine(line);
     else printError(isJson ? jsonLine({ progress: text, seconds }) : `${line}\n`);
     dueMs = nowMs + everyMs;

@@ -1,7 +1,21 @@
-// Tables on a terminal.
+// Lines and tables on a terminal. Names, keys and messages of users stand in them, and must not be
+// able to imitate a row or a column.
+
+import { harmless } from '../../base/shown-json.ts';
+
+/** Escapes every control character, including newlines and tabs. */
+export function oneLine(text: string): string {
+  return harmless(text).replaceAll('\n', '\\n').replaceAll('\t', '\\t');
+}
+
+/** Exactly one line of output for each of `lines`. */
+export function linesText(lines: readonly string[]): string {
+  return lines.map((line) => `${oneLine(line)}\n`).join('');
+}
 
 /** The rows as lines, every column as wide as its widest cell. */
-export function alignedLines(rows: readonly (readonly string[])[]): string[] {
+export function alignedLines(given: readonly (readonly string[])[]): string[] {
+  const rows = given.map((row) => row.map(oneLine));
   const columnCount = Math.max(0, ...rows.map((row) => row.length));
   const widths = Array.from({ length: columnCount }, (_, at) =>
     rows.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), 0),

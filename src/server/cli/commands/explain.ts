@@ -2,10 +2,11 @@
 
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
-import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import type { Explanation } from '../../../index.ts';
 import { callRoute } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';
+import { ErrorOfLines } from '../../terminal/failure.ts';
 import { show } from '../../terminal/output.ts';
 import { badOption, partitionIn } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
@@ -63,7 +64,7 @@ function queryOf(
 
 function withAdvice(error: unknown): never {
   if (!isKommanderError(error, 'TRANSPORT_FAILED')) throw error;
-  throw new KommanderError(
+  throw new ErrorOfLines(
     `${error.message}\nAny other member can explain the cluster: name it with --url. If this node has ended, the end of its log says why`,
     { code: error.code, details: error.details },
   );

@@ -1,12 +1,12 @@
 // `kommander lock`, `kommander election` and `kommander sequence`.
 
 import type { Command } from 'commander';
-import { harmless } from '../../../base/shown-json.ts';
 import type { Client, ElectedLeader } from '../../../client/with-recipes.ts';
 import { usageError } from '../../input/usage-error.ts';
 import { clientOf } from '../../remote/client.ts';
 import { targetOf } from '../../remote/target.ts';
 import { endWithReader, show } from '../../terminal/output.ts';
+import { linesText } from '../../terminal/table.ts';
 import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
@@ -35,7 +35,7 @@ export function addLockCommand(program: Command): void {
       if (flags.holder) {
         const holder = await (await connect(command)).lock(name).holder();
         const json = { token: holder?.token ?? 0, owner: holder?.nodeId ?? null };
-        return show(command, json, () => (holder ? `${harmless(holder.nodeId)}\n` : ''));
+        return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
       }
       await runHolding(command, {
         obtain: (client, leaseMs, patience) => client.lock(name, { leaseMs }).acquire(patience),
@@ -122,7 +122,7 @@ function connect(command: Command): Promise<Client> {
 
 function showLeader(command: Command, leader: ElectedLeader | undefined): void {
   const json = { token: leader?.token ?? 0, value: leader?.value ?? null };
-  show(command, json, ({ value }) => `${harmless(value ?? '')}\n`);
+  show(command, json, ({ value }) => linesText([value ?? '']));
 }
 
 function showNumber(command: Command, number: number): void {

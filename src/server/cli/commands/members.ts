@@ -14,6 +14,7 @@ import { jsonOf } from '../../remote/requests.ts';
 import { type Target, targetOf } from '../../remote/target.ts';
 import { isAllJson, isJson, jsonLine, print, printError, show } from '../../terminal/output.ts';
 import { withProgress } from '../../terminal/progress.ts';
+import { linesText } from '../../terminal/table.ts';
 import { badOption, partitionCountMax, timeoutMsIn } from '../arguments.ts';
 import { addClusterCommand, addCommand, type CommandText, jsonOption } from '../command.ts';
 import { membersTable } from '../text/members.ts';
@@ -153,7 +154,7 @@ async function watchMembers(command: Command, target: Target, first: string): Pr
       throw error;
     });
     const isText = typeof answer === 'string';
-    const text = isText ? answer : `${answer.message} (${answer.code})\n`;
+    const text = isText ? answer : linesText([`${answer.message} (${answer.code})`]);
     if (text === shown) continue;
     shown = text;
     if (!isText && isAllJson(command)) printError(errorBody(answer));

@@ -14,6 +14,7 @@ import {
 import { usageError } from '../../input/usage-error.ts';
 import { readWrittenBytes } from '../../input/written-file.ts';
 import { print } from '../../terminal/output.ts';
+import { linesText, oneLine } from '../../terminal/table.ts';
 
 /** Size limit of a crash report: many times what a replica records. */
 const reportBytesMax = 268_435_456;
@@ -76,7 +77,7 @@ function heading(report: EvidenceBundle): string {
     `begins as ${begin.role} of term ${begin.currentTerm}: lastIndex ${begin.log.lastIndex}, ` +
       `commitIndex ${begin.log.commitIndex}, appliedIndex ${begin.log.appliedIndex}`,
   ];
-  return `${lines.join('\n')}\n\n`;
+  return linesText([...lines, '']);
 }
 
 function textOf(round: EvidenceRound): string {
@@ -90,7 +91,7 @@ function textOf(round: EvidenceRound): string {
     const again = times === 2 ? 'once' : `${(times - 1).toLocaleString('en-US')} times`;
     lines.push(`  … ${what} ${again} more, up to #${lastNumber(round)}`);
   }
-  return `${lines.join('\n')}\n`;
+  return linesText(lines);
 }
 
 function jsonLines({ number, times, steps }: EvidenceRound): string {
@@ -108,8 +109,9 @@ function jsonOutcome({ error, ...outcome }: EvidenceOutcome): string {
 function verdict({ failure }: EvidenceBundle, outcome: EvidenceOutcome): string {
   const { kind, error, inputCount, differences, end } = outcome;
   const facts = Object.entries(end).map(([name, fact]) => `${name} ${fact}`);
-  const thrown = `${error?.name}: ${error?.message}`;
-  const recorded = failure === undefined ? 'no failure' : `${failure.name}: ${failure.message}`;
+  const thrown = oneLine(`${error?.name}: ${error?.message}`);
+  const recorded =
+    failure === undefined ? 'no failure' : oneLine(`${failure.name}: ${failure.message}`);
   const texts: Readonly<Record<EvidenceOutcome['kind'], string>> = {
     reproduced: `the failure occurred again at input #${inputCount}: ${thrown}`,
     clean: 'no failure was recorded, and none occurred',
@@ -118,7 +120,7 @@ function verdict({ failure }: EvidenceBundle, outcome: EvidenceOutcome): string 
       'its cause lies outside the core: see the stack trace in the first line of the file',
     otherFailure: `another failure occurred at input #${inputCount}: ${thrown}\nthe recorded one was ${recorded}`,
     diverged:
-      `the replay diverged at input #${inputCount}: ${error?.message}\n` +
+      `the replay diverged at input #${inputCount}: ${oneLine(`${error?.message}`)}\n` +
       'use the version of kommander that wrote the file',
   };
   const state =

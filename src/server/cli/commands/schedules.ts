@@ -1,12 +1,11 @@
 // `kommander schedule`: shows the schedules that programs have set, and removes them.
 
 import type { Command } from 'commander';
-import { harmless } from '../../../base/shown-json.ts';
 import type { Client, ScheduleStatus } from '../../../client/with-recipes.ts';
 import { clientOf } from '../../remote/client.ts';
 import { targetOf } from '../../remote/target.ts';
 import { show } from '../../terminal/output.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 
 export function addScheduleCommands(program: Command): void {
@@ -76,7 +75,7 @@ function detailsOf(status: ScheduleStatus): string {
 }
 
 function textOf(rows: readonly (readonly string[])[]): string {
-  return `${alignedLines(rows.map((row) => row.map((cell) => harmless(cell)))).join('\n')}\n`;
+  return linesText(alignedLines(rows));
 }
 
 function timeOf(ms: number): string {
@@ -84,5 +83,5 @@ function timeOf(ms: number): string {
 }
 
 function unknown(name: string): string {
-  return `no schedule has the name "${harmless(name)}"\n`;
+  return linesText([`no schedule has the name "${name}"`]);
 }

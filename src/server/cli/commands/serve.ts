@@ -110,6 +110,8 @@ export function addDemoCommand(program: Command, entryFile: string): void {
   command.action(async (flags: Record<string, unknown>) => {
     const options = readDemoOptions({ ...flags, json: isJson(command) });
     const { runDemo } = await import('../../demo/demo.ts');
-    process.exitCode = await runDemo(options, entryFile, (text) => note(command, text));
+    process.exitCode = await runDemo(options, entryFile, (text) =>
+      note(command, ...text.split('\n')),
+    );
   });
 }

@@ -1,10 +1,9 @@
 // Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so both are
 // escaped.
 
-import { harmless } from '../../../base/shown-json.ts';
 import type { ComparisonOutcome } from '../../../index.ts';
 import type { ComparisonJson, RebuildJson, VerificationJson } from '../../http/json/comparison.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 
 const conclusions: Readonly<Record<ComparisonOutcome, string>> = {
   equal: 'all replicas are equal',
@@ -15,13 +14,13 @@ const conclusions: Readonly<Record<ComparisonOutcome, string>> = {
 
 /** A row for each partition, the details of what is not equal, and the conclusion. */
 export function verificationText({ outcome, partitions }: VerificationJson): string {
-  return textOf([...comparisonLines(partitions), conclusions[outcome]]);
+  return linesText([...comparisonLines(partitions), conclusions[outcome]]);
 }
 
 export function rebuildText(json: RebuildJson): string {
   const { partition, node, from, outcome } = json;
   const done = `the replica of partition ${partition} on ${node} was rebuilt from ${from}`;
-  return textOf([done]) + verificationText({ outcome, partitions: [json] });
+  return linesText([done]) + verificationText({ outcome, partitions: [json] });
 }
 
 /** What a person reads before a replica is overwritten. It ends where the answer is typed. */
@@ -30,7 +29,7 @@ export function rebuildPrompt(
   { partition, node, from }: Pick<RebuildJson, 'partition' | 'node' | 'from'>,
 ): string {
   const loss = `This overwrites partition ${partition} on ${node} with the state of ${from}. What only ${node} has is lost.`;
-  return `${textOf([...comparisonLines(partitions), '', loss])}To accept this, type the id of the node that is overwritten: `;
+  return `${linesText([...comparisonLines(partitions), '', loss])}To accept this, type the id of the node that is overwritten: `;
 }
 
 function comparisonLines(partitions: readonly ComparisonJson[]): string[] {
@@ -76,12 +75,4 @@ function differenceLines({ partition, groups, agreedIndex, path }: ComparisonJso
     ...(path ? [`  the first difference is at ${path}`] : []),
     `  to overwrite one: kommander rebuild ${partition} ${nodes}`,
   ];
-}
-
-/**
- * A line break within a line is escaped too: a key must not be able to imitate a line of the
- * verdict.
- */
-function textOf(lines: readonly string[]): string {
-  return lines.map((line) => `${harmless(line).replaceAll('\n', '\\n')}\n`).join('');
 }

@@ -1,8 +1,7 @@
 // An explanation as `kommander explain` prints it.
 
-import { harmless } from '../../../base/shown-json.ts';
 import type { Explanation, Finding, PartitionExplanation } from '../../../index.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 
 const labelColumns = 10;
 
@@ -16,14 +15,15 @@ export function explanationText(
     ? `No problem found${scope}. `
     : '';
   const led = leaders
-    ? `${leaders.knownCount} of ${leaders.partitionCount} partitions have a known leader.\n`
-    : '';
+    ? `${leaders.knownCount} of ${leaders.partitionCount} partitions have a known leader.`
+    : undefined;
+  const answered = `Node ${nodeId} answered, with the reports of: ${reportedBy.join(', ')}.`;
   const paragraphs = [
     ...findings.map((finding) => findingLines(finding, columns)),
     ...(partition === undefined ? [] : [partitionLines(partition, columns)]),
-    [`${verdict}${led}Node ${nodeId} answered, with the reports of: ${reportedBy.join(', ')}.`],
+    led === undefined ? [verdict + answered] : [verdict + led, answered],
   ];
-  return harmless(`${paragraphs.map((lines) => lines.join('\n')).join('\n\n')}\n`);
+  return paragraphs.map(linesText).join('\n');
 }
 
 function findingLines(finding: Finding, columns: number): string[] {

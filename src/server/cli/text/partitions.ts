@@ -10,7 +10,7 @@ import type {
   PlacementJson,
 } from '../../http/json/partitions.ts';
 import { hashEnd } from '../../store/command.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
 
 /**
@@ -22,7 +22,7 @@ export function partitionsTable(
   remarks: readonly string[] = [],
 ): string {
   const doubts = state === undefined ? [] : [notRunningLine(node, state)];
-  if (state === 'refused') return textOf(doubts);
+  if (state === 'refused') return linesText(doubts);
   const columns = [
     'partition',
     'hashes',
@@ -47,7 +47,7 @@ export function partitionsTable(
       each.replicationFactor === 0 ? 'all' : `${each.replicationFactor ?? '-'}`,
       listText(each.labels),
     ]);
-  return textOf([
+  return linesText([
     ...alignedLines([columns, ...rows]),
     ...changes.map(rangeChangeLine),
     ...remarks,
@@ -79,7 +79,7 @@ export function changeText(
     return `${isNew ? 'new ' : ''}partition ${each.partition} owns ${owned}, on ${listText(voters)}`;
   });
   if (kind === 'merge') lines.unshift(`partition ${source} is merged into ${partition}`);
-  return (steps.length === 0 ? '' : stepsTable(steps)) + textOf(lines);
+  return (steps.length === 0 ? '' : stepsTable(steps)) + linesText(lines);
 }
 
 export function placementText({
@@ -92,7 +92,7 @@ export function placementText({
   const lines = [`partition ${partition} belongs on ${count} of the nodes ${listText(candidates)}`];
   if (balancer === 'off' || balancer === 'paused')
     lines.push(`the balancer is ${balancer}: nothing moves until \`kommander balance resume\``);
-  return textOf(lines);
+  return linesText(lines);
 }
 
 const balancerStates: Readonly<Record<BalanceJson['state'], string>> = {
@@ -117,7 +117,7 @@ export function balanceText(json: BalanceJson, explains: boolean): string {
       (value) => `${Math.round(value)}`,
     ),
   ]);
-  return textOf([
+  return linesText([
     balancerLine(json),
     ...alignedLines([columns, ...rows]),
     ...json.problems.map((problem) => `problem: ${problem}`),
@@ -148,8 +148,4 @@ function hashesText({ range }: PartitionJson): string {
 
 function listText(names: readonly string[] | null | undefined): string {
   return names ? names.join(',') || '-' : '?';
-}
-
-function textOf(lines: readonly string[]): string {
-  return `${lines.join('\n')}\n`;
 }

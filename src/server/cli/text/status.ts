@@ -2,7 +2,7 @@
 
 import type { StatusJson } from '../../http/json/status.ts';
 import { memoryLines } from '../../terminal/memory-text.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 
 export function statusTable(status: StatusJson): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
@@ -37,7 +37,7 @@ export function statusTable(status: StatusJson): string {
       `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
   );
   const stopped = status.partitions.filter(({ stopped: why }) => typeof why === 'string');
-  return [
+  return linesText([
     `node ${status.node} is ${status.state}, cluster ${status.clusterId}`,
     ...(typeof status.failure === 'string' ? [status.failure] : []),
     `members: ${roster.join(', ')}`,
@@ -52,6 +52,5 @@ export function statusTable(status: StatusJson): string {
     ...(typeof status.nextPartition === 'number'
       ? [`more partitions follow: --from ${status.nextPartition}`]
       : []),
-    '',
-  ].join('\n');
+  ]);
 }

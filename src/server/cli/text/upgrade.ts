@@ -1,8 +1,7 @@
 // The status of an upgrade for people.
 
-import { harmless } from '../../../base/shown-json.ts';
 import type { FeatureJson, MachineJson, NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 
 export function upgradeText(status: UpgradeJson): string {
   const nodes = status.nodes.map((each) => [
@@ -17,19 +16,18 @@ export function upgradeText(status: UpgradeJson): string {
     each.endsWayBack ? 'yes' : 'no',
     stateOf(each),
   ]);
-  return [
+  return linesText([
     ...alignedLines([['node', 'version', 'generation', 'restart'], ...nodes]),
     '',
     ...alignedLines([['feature', 'since', 'ends the way back', 'state'], ...features]),
     '',
     ...wayBackLines(status),
     ...(status.machines ?? []).flatMap(machineLines),
-    '',
-  ].join('\n');
+  ]);
 }
 
 export function restartText(node: NodeJson): string {
-  return `a restart of ${node.node} is ${verdictOf(node)}\n`;
+  return linesText([`a restart of ${node.node} is ${verdictOf(node)}`]);
 }
 
 function verdictOf({ restart: { isSafe, reason, unverified } }: NodeJson): string {
@@ -91,7 +89,7 @@ function machineLines({
   return [
     '',
     `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
-    ...heldBackBy.map(({ message }) => `  held back: ${harmless(message)}`),
+    ...heldBackBy.map(({ message }) => `  held back: ${message}`),
     ...(isBuiltIn
       ? []
       : [

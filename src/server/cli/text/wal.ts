@@ -16,7 +16,7 @@ import type {
   SurveyedPartition,
   WalReport,
 } from '../../../offline/index.ts';
-import { alignedLines } from '../../terminal/table.ts';
+import { alignedLines, linesText } from '../../terminal/table.ts';
 
 /** Maximum size of an entry's data in the output. */
 const shownBytesMax = 64;
@@ -26,15 +26,14 @@ export type Print = (text: string) => void;
 /** The whole store: its node, a row per partition, and the number of damaged places. */
 export function inspectText(store: ClosedStore, report: WalReport): string {
   const { survey } = report;
-  return [
+  return linesText([
     ...headLines(store, report),
     ...alignedLines([columns, ...survey.partitions.map(partitionRow)]),
     ...rangeLines(report),
     ...(survey.damageCount === 0
       ? []
       : [`${damagesText(survey)}: kommander wal verify ${store.path} lists them`]),
-    '',
-  ].join('\n');
+  ]);
 }
 
 /** What was checked, and every damaged place. */
@@ -44,14 +43,13 @@ export function verifyText(store: ClosedStore, report: WalReport): string {
   const entries = total(survey, ({ entryCount }) => entryCount);
   const bytes = total(survey, ({ byteLength }) => byteLength);
   const left = survey.damageCount - survey.damages.length;
-  return [
+  return linesText([
     ...headLines(store, report),
     `read: ${count} partitions, ${entries} entries, ${bytes} bytes`,
     ...survey.damages.map(damageLine),
     ...(left > 0 ? [`… and ${left} more`] : []),
     survey.damageCount === 0 ? 'the store is intact' : damagesText(survey),
-    '',
-  ].join('\n');
+  ]);
 }
 
 /** The output of both commands with `--json`. */
@@ -91,7 +89,7 @@ export async function printEntries(
     if (isPlaced) isKnown = true;
     if (isPlaced && (item.damage.lastIndex ?? Number.MAX_SAFE_INTEGER) >= from) {
       options.print(
-        options.isJson ? jsonLine({ damage: item.damage }) : `${damageLine(item.damage)}\n`,
+        options.isJson ? jsonLine({ damage: item.damage }) : linesText([damageLine(item.damage)]),
       );
     }
     if (item.kind !== 'run') continue;
@@ -192,7 +190,9 @@ function entryLine(entry: Entry): string {
   const { text, hex, bytes, isCut } = shown(data);
   const rest = isCut ? `… (${bytes} bytes)` : '';
   const body = text === undefined ? `0x${hex}` : JSON.stringify(text);
-  return `${entry.index}  term ${entry.term}  ${kind}  ${type ?? '-'}  ${time}  ${body}${rest}\n`;
+  return linesText([
+    `${entry.index}  term ${entry.term}  ${kind}  ${type ?? '-'}  ${time}  ${body}${rest}`,
+  ]);
 }
 
 function entryJson(entry: Entry): string {
@@ -222,5 +222,7 @@ function shown(data: Uint8Array | string): {
 }
 
 function jsonLine(value: unknown): string {
-  return `${JSON.stringify(value, (_, each: unknown) => (each === undefined ? null : each))}\n`;
+  return linesText([
+    JSON.stringify(value, (_, each: unknown) => (each === undefined ? null : each)),
+  ]);
 }
