@@ -47,6 +47,9 @@ export class SpoiledTransaction extends FreeKommanderError {
   }
 }
 
+/** The statements of errors whose message, which a command may store, does not name them. */
+export const failedStatements: WeakMap<object, string> = new WeakMap();
+
 export class Connection {
   readonly path: string;
   readonly raw: DatabaseSync;
@@ -187,6 +190,7 @@ export class Connection {
       const isBug = code === 'SQLITE_ERROR' || code === 'SQLITE_RANGE';
       const message = reasonOf(error);
       const shared = isBug ? new TypeError(`${message}: ${shownSql(sql)}`) : new Error(message);
+      if (!isBug) failedStatements.set(shared, sql);
       throw Object.assign(shared, { code, errcode });
     }
   }

@@ -11,9 +11,9 @@ import {
   versionsBetween,
 } from '../typed/service/versions.ts';
 import type { Database, SqliteOptions } from './api.ts';
-import { Connection } from './connection.ts';
+import { Connection, failedStatements } from './connection.ts';
 import { databaseOf } from './database.ts';
-import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
+import { lastRowid, normalized, ownPrefix, quoted, shownSql } from './sql.ts';
 
 /** A checked argument of `sqlite`. */
 export interface Schema {
@@ -154,15 +154,23 @@ function define(
   sources: Sources,
 ): void {
   const database = databaseOf(() => connection);
-  connection.within({ role: 'migration', sources }, () =>
-    typeof step === 'string' ? database.exec(step) : step(database),
-  );
+  try {
+    connection.within({ role: 'migration', sources }, () =>
+      typeof step === 'string' ? database.exec(step) : step(database),
+    );
+  } catch (cause) {
+    const sql = failedStatements.get(cause as object);
+    if (sql === undefined) throw cause;
+    throw new Error(`${reasonOf(cause)}: ${shownSql(sql).trim()}`, { cause });
+  }
   const [temporary] = rows<Named>(connection, 'SELECT name FROM temp.sqlite_schema');
   if (temporary !== undefined)
     throw new Error(`"${temporary.name}" is temporary, and would be gone after a restart`);
-  const orphan = connection.raw.prepare('SELECT "table" FROM pragma_foreign_key_check').get();
+  const orphans = 'SELECT "table", CAST(rowid AS TEXT) AS id FROM pragma_foreign_key_check';
+  const orphan = connection.raw.prepare(orphans).get();
+  const row = typeof orphan?.id === 'string' ? `: rowid ${orphan.id}` : '';
   if (orphan !== undefined)
-    throw new Error(`a row of "${String(orphan.table)}" violates a foreign key`);
+    throw new Error(`a row of "${String(orphan.table)}" violates a foreign key${row}`);
 }
 
 function differenceFrom(connection: Connection, version: Version): string | undefined {
