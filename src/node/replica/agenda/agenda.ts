@@ -7,6 +7,7 @@ import { Role } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { tickHolds } from './holding.ts';
 import { noteVersion } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './switching.ts';
@@ -22,6 +23,7 @@ export function tickAgendas(replicas: Replicas): void {
   const { changed, pending, busy } = replicas.agendas;
   if (replicas.node.state !== 'running') return;
   tickSwitches(replicas);
+  tickHolds(replicas);
   if (changed.size + pending.size === 0) return;
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of pending) {

@@ -6,8 +6,9 @@ import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
 import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { sharedSurvey, survey } from './survey.ts';
-import { planSwitch, type Survey } from './switch-plan.ts';
+import { planFirstSwitch } from './first-switch.ts';
+import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
+import { planSwitch, type SwitchPlan } from './switch-plan.ts';
 
 /** A call that the version of its partition does not take. */
 export interface EarlyCall {
@@ -38,8 +39,10 @@ export async function awaitSwitch(
     const found = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
     const plan = found && planSwitch(found, partitionId);
     if (plan === undefined || plan.version > version) return plan !== undefined;
-    const isOpen = plan.nextVersion > version;
-    obstacles = plan.obstacles.filter(({ reason }) => !isOpen || reason === 'migration');
+    obstacles =
+      plan.nextVersion > version
+        ? await obstaclesOnTrial(replicas, { partitionId, plan }, limits)
+        : plan.obstacles;
     const isBlocked = obstacles.some(
       ({ reason }) =>
         reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= patientUntilMs),
@@ -73,7 +76,9 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
     const plan = planSwitch(found, partitionId);
     if (plan.version > version) return true;
     const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
-    const obstacles = plan.obstacles.filter(({ reason }) => !isOpen || reason === 'migration');
+    const obstacles = isOpen
+      ? await obstaclesOnTrial(replicas, { partitionId, plan }, { deadlineMs, signal: undefined })
+      : plan.obstacles;
     if (obstacles.some(({ reason }) => reason !== 'down' && reason !== 'unanswered')) return true;
     const isSilent = obstacles.some(({ nodeId }) => nodeId !== ownId);
     patientUntilMs = isSilent ? (patientUntilMs ?? deadlineMs) : undefined;
@@ -81,12 +86,26 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   });
 }
 
+/** What blocks a switch that the members can run: a trial, here or in another partition. */
+async function obstaclesOnTrial(
+  replicas: Replicas,
+  { partitionId, plan }: { readonly partitionId: PartitionId; readonly plan: SwitchPlan },
+  limits: WaitLimits,
+): Promise<readonly VersionObstacle[]> {
+  const own = plan.obstacles.filter(({ reason }) => reason === 'migration');
+  const partition = replicas.partitions.get(partitionId);
+  if (own.length > 0 || plan.version === 0 || partition === undefined) return own;
+  if (partition.versioning?.agenda.isBuiltIn) return own;
+  const found = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
+  return found === undefined ? [] : planFirstSwitch(found, plan.nextVersion).obstacles;
+}
+
 /** Resolves with undefined at the deadline. @throws ABORTED */
-function withinLimits(
+function withinLimits<Found>(
   replicas: Replicas,
   limits: WaitLimits,
-  surveying: Promise<Survey>,
-): Promise<Survey | undefined> {
+  surveying: Promise<Found>,
+): Promise<Found | undefined> {
   return waited(limits, (wait) => {
     const restMs = Math.max(0, limits.deadlineMs - nowMs(replicas));
     const timer = replicas.settings.clock.setTimer(restMs, () => wait.succeed(undefined));

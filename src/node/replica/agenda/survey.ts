@@ -4,6 +4,7 @@
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -12,8 +13,10 @@ import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import { heldVersionOf, neededVersionOf } from './own-version.ts';
+import type { MachineSurvey } from './first-switch.ts';
+import { heldVersionOf, machineNameOf, neededVersionOf } from './own-version.ts';
 import type { Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
+import { validTrial } from './trials.ts';
 
 /** The partitions that one call asks about. */
 const askedMax = 1_024;
@@ -74,7 +77,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.agenda ?? {};
   const trial = versioning?.trial;
   // A failure counts until another trial has passed.
-  const isValid = trial?.failure !== undefined || nowMs(replicas) < (trial?.staleAtMs ?? 0);
+  const isValid = trial?.failure !== undefined || validTrial(replicas, partition) !== undefined;
   const replica = {
     version,
     confIndex: raft.confIndex,
@@ -126,12 +129,45 @@ export async function survey(
  * same result.
  */
 export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
-  const { surveys } = replicas.agendas;
-  const known = surveys.get(partitionId) as Promise<Survey> | undefined;
-  const begun =
-    known ??
-    survey(replicas, [partitionId], { isAwaited: true }).finally(() => surveys.delete(partitionId));
-  surveys.set(partitionId, begun);
+  return shared(replicas, partitionId, () => survey(replicas, [partitionId], { isAwaited: true }));
+}
+
+/** As `survey`, for all partitions that have the machine of this one. */
+export async function surveyMachine(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<MachineSurvey> {
+  const { map } = replicas.cluster;
+  const name = machineNameOf(replicas, partition);
+  const partitionIds = [...replicas.partitions.values()]
+    .filter((each) => each.versioning && map.entries.has(each.id))
+    .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
+    .sort((one, other) => one - other);
+  const found = await survey(replicas, partitionIds);
+  // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
+  const isOutdated = replicas.cluster.map.nextPartitionId !== map.nextPartitionId;
+  const changingIds = partitionIds.filter((id) => changeOf(map, id) !== undefined);
+  return { ...found, partitionIds, changingIds, isOutdated };
+}
+
+/** As `surveyMachine`, for callers who wait. Those who ask meanwhile get the same result. */
+export function sharedMachineSurvey(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<MachineSurvey> {
+  return shared(replicas, machineNameOf(replicas, partition), () =>
+    surveyMachine(replicas, partition),
+  );
+}
+
+function shared<Found>(
+  { agendas: { surveys } }: Replicas,
+  subject: PartitionId | string,
+  ask: () => Promise<Found>,
+): Promise<Found> {
+  const known = surveys.get(subject) as Promise<Found> | undefined;
+  const begun = known ?? ask().finally(() => surveys.delete(subject));
+  surveys.set(subject, begun);
   return begun;
 }
 

@@ -77,19 +77,31 @@ export function planSwitch(survey: Survey, partitionId: PartitionId): SwitchPlan
   const allowed = Math.min(newestVersion, ...limits.map((limit) => limit?.[0] ?? Infinity));
   const nextVersion = version === 0 ? firstVersion(parties) : Math.max(version, allowed);
   const obstacles: VersionObstacle[] = [];
+  const failures: VersionObstacle[] = [];
   const untried: NodeId[] = [];
   for (const [at, { nodeId, facts, hasReplica }] of parties.entries()) {
     const [limit = newestVersion, reason, message] = limits[at] ?? [];
     if (reason && message && Math.max(limit, version) < newestVersion)
       obstacles.push({ nodeId, reason, message: `"${nodeId}" ${message}` });
-    if (!hasReplica || version === 0 || nextVersion === version) continue;
-    const { triedVersion, failure } = facts?.replica ?? {};
-    if (triedVersion !== nextVersion || failure !== undefined) untried.push(nodeId);
-    if (triedVersion !== nextVersion || failure === undefined) continue;
-    const failed = `the migration of partition ${partitionId} to version ${nextVersion} has failed on trial on "${nodeId}": ${failure}; correct the definition, and deploy it again`;
-    obstacles.push({ nodeId, reason: 'migration', message: failed });
+    if (!hasReplica || version === 0) continue;
+    const { triedVersion = 0, failure } = facts?.replica ?? {};
+    const isOpen = nextVersion > version;
+    if (isOpen && (triedVersion !== nextVersion || failure !== undefined)) untried.push(nodeId);
+    // A node that holds the version tries a later one by itself.
+    const counts = isOpen ? triedVersion === nextVersion : triedVersion > version;
+    if (counts && failure !== undefined)
+      failures.push(failedTrial({ partitionId, nodeId, version: triedVersion }, failure));
   }
-  return { version, newestVersion, nextVersion, obstacles, untried };
+  return { version, newestVersion, nextVersion, obstacles: [...failures, ...obstacles], untried };
+}
+
+export function failedTrial(
+  trial: { readonly partitionId: PartitionId; readonly nodeId: NodeId; readonly version: number },
+  failure: string,
+): VersionObstacle {
+  const { partitionId, nodeId, version } = trial;
+  const message = `the migration of partition ${partitionId} to version ${version} has failed on trial on "${nodeId}": ${failure}; correct the data, or correct the definition and deploy it again`;
+  return { nodeId, reason: 'migration', message };
 }
 
 function partiesOf({ members, gate }: Survey, partitionId: PartitionId): Party[] {

@@ -1,17 +1,22 @@
 // The leader gives its partition a first version, and switches it to a later one when the members
-// can run it (`switch-plan.ts`) and the migration has passed its trials (`trials.ts`).
+// can run it (`switch-plan.ts`) and the migration has passed its trials (`trials.ts`), for the
+// first switch of a machine on all its partitions (`first-switch.ts`).
 
+import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import { termAt } from '../../../raft/log.ts';
 import { callPeer, checkUpgraded } from '../../peers/index.ts';
-import { limitsIn } from '../../shared/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { heldVersionOf } from './own-version.ts';
+import { planFirstSwitch, versionToBegin } from './first-switch.ts';
+import { heldVersionOf, machineNameOf } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
-import { survey } from './survey.ts';
-import { planSwitch, type SwitchPlan } from './switch-plan.ts';
-import { trialTopic } from './trials.ts';
+import { survey, surveyMachine } from './survey.ts';
+import { planSwitch } from './switch-plan.ts';
+import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
 
 /** Called when the machine of a led partition has told its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
@@ -57,18 +62,54 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
     replicas,
     partitions.map(({ id }) => id),
   );
+  const open = partitions
+    .map((partition) => ({ partition, ...planSwitch(found, partition.id) }))
+    .filter(({ version, nextVersion }) => nextVersion > version);
+  for (const group of groupsOf(
+    replicas,
+    open.filter(({ version }) => version === 0),
+  ))
+    await beginGroup(replicas, group);
   agendas.isSurveying = false;
-  const ready: (readonly [Partition, SwitchPlan])[] = [];
-  for (const partition of partitions) {
-    const plan = planSwitch(found, partition.id);
-    if (plan.nextVersion === plan.version) continue;
-    if (plan.version === 0) void begin(replicas, partition, plan.nextVersion);
-    else ready.push([partition, plan]);
-  }
   if (agendas.isSwitching) return;
   agendas.isSwitching = true;
-  for (const [partition, plan] of ready) await trySwitch(replicas, partition, plan);
+  for (const group of groupsOf(
+    replicas,
+    open.filter(({ version }) => version > 0),
+  ))
+    await switchGroup(replicas, group);
   agendas.isSwitching = false;
+}
+
+/** The partitions of one machine that this node leads, and that can run the same later version. */
+interface Group {
+  readonly first: Partition;
+  readonly partitions: readonly Partition[];
+  readonly version: number;
+}
+
+function groupsOf(
+  replicas: Replicas,
+  plans: readonly { readonly partition: Partition; readonly nextVersion: number }[],
+): Group[] {
+  const groups = Map.groupBy(
+    plans,
+    ({ partition, nextVersion }) => `${nextVersion} ${machineNameOf(replicas, partition)}`,
+  );
+  return [...groups.values()].map((all) => {
+    const { partition: first, nextVersion: version } = must(all[0], 'a group is not empty');
+    return { first, partitions: all.map(({ partition }) => partition), version };
+  });
+}
+
+/** A new partition does not get ahead of the others, which would end their way back. */
+async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { isBuiltIn, oldestVersion } = group.first.versioning?.agenda ?? {};
+  const version =
+    isBuiltIn || oldestVersion === group.version
+      ? group.version
+      : versionToBegin(await surveyMachine(replicas, group.first), group.version);
+  for (const partition of group.partitions) void begin(replicas, partition, version);
 }
 
 /** Never rejects: the next survey tries again. */
@@ -89,33 +130,84 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
 }
 
 /** Never rejects: the next survey tries again. */
-async function trySwitch(
-  replicas: Replicas,
-  partition: Partition,
-  { nextVersion: version, untried }: SwitchPlan,
-): Promise<void> {
-  const { peers, settings } = replicas;
-  const { id: partitionId } = partition;
-  const isOwn = (nodeId: string): number => Number(nodeId === settings.nodeId);
-  try {
-    // A slow migration blocks its node, so one replica tries it at a time, and the leader last.
-    for (const nodeId of untried.toSorted((one, other) => isOwn(one) - isOwn(other))) {
-      if (!isBehind(replicas, partition)) return;
-      const limits = limitsIn(replicas, settings.electionMs);
-      const call = { topic: trialTopic, request: { partitionId, version }, limits };
-      if (!(await callPeer(peers, nodeId, call))) return;
-    }
-    // Meanwhile a node may have been restarted, or have got a replica.
-    const plan = planSwitch(await survey(replicas, [partitionId]), partitionId);
-    const isReady = plan.version < version && plan.nextVersion === version;
-    if (!isReady || plan.untried.length > 0 || !isBehind(replicas, partition)) return;
-    // The merge would migrate the other partition without a trial.
-    if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
-    checkUpgraded(peers, 'services');
-    const { index } = await submitStep(replicas, partition, { kind: 'switch', version });
-    const fields = { partitionId, version, index };
-    replicas.observe({ level: 'info', name: 'version-switched', fields });
-  } catch (error) {
+async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { first, partitions, version } = group;
+  const failed = (partition: Partition) => (error: unknown) =>
     noteStepFailed(replicas, partition, error);
+  const { isBuiltIn } = first.versioning?.agenda ?? {};
+  if (!isBuiltIn && !(await tryEverywhere(replicas, group).catch(failed(first)))) return;
+  for (const partition of partitions)
+    await trySwitch(replicas, partition, version).catch(failed(partition));
+}
+
+/**
+ * Makes the trials that the first switch of a machine waits for. All leaders ask in the same order,
+ * so they wait for the same trial, and none depends on another leader.
+ *
+ * @returns whether the partitions may switch
+ */
+async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean> {
+  const { first, partitions, version } = group;
+  const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
+  if (isAllowed) return true;
+  const failed = due.filter(({ hasFailed }) => hasFailed);
+  for (const { partitionId, nodeId } of failed) {
+    if (await askForTrial(replicas, nodeId, { partitionId, version })) continue;
+    // While one fails, the others are tried once, so that the operator learns of all failures.
+    for (const partition of partitions)
+      if (partition.versioning?.trial?.version !== version && isBehind(replicas, partition))
+        await tryMigration(replicas, partition, version);
+    return false;
   }
+  for (const [partitionId, trials] of Map.groupBy(due, (each) => each.partitionId)) {
+    const nodeIds = trials.map(({ nodeId }) => nodeId);
+    if (!partitions.some((each) => isBehind(replicas, each))) return false;
+    if (!(await tryOn(replicas, nodeIds, { partitionId, version }))) return false;
+  }
+  return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
+}
+
+async function trySwitch(replicas: Replicas, partition: Partition, version: number): Promise<void> {
+  const { id: partitionId } = partition;
+  /** The replicas that have yet to pass; undefined if the switch is not possible. */
+  const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
+    const plan = planSwitch(await survey(replicas, [partitionId]), partitionId);
+    const isOpen = plan.version < version && plan.nextVersion === version;
+    return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
+  };
+  const untried = await untriedNow();
+  if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
+  // The writes since the trial may have added what the migration fails at.
+  const { index = 0, endedMs = 0 } = partition.versioning?.trial ?? {};
+  const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs;
+  const isChanged = isOld && index < partition.applying.lastApplied;
+  if (isChanged) await tryMigration(replicas, partition, version);
+  // Meanwhile a node may have been restarted, or have got a replica.
+  if ((isChanged || untried.length > 0) && (await untriedNow())?.length !== 0) return;
+  // The merge would migrate the other partition without a trial.
+  if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
+  checkUpgraded(replicas.peers, 'services');
+  const step = await submitStep(replicas, partition, { kind: 'switch', version });
+  const fields = { partitionId, version, index: step.index };
+  replicas.observe({ level: 'info', name: 'version-switched', fields });
+}
+
+/** A slow migration blocks its node, so one replica tries it at a time, and the leader last. */
+async function tryOn(
+  replicas: Replicas,
+  nodeIds: readonly NodeId[],
+  request: TrialRequest,
+): Promise<boolean> {
+  const partition = replicas.partitions.get(request.partitionId);
+  const leader = partition && leaderNode(replicas, partition);
+  const rank = (nodeId: NodeId): number => Number(nodeId === leader);
+  for (const nodeId of nodeIds.toSorted((one, other) => rank(one) - rank(other)))
+    if (!(await askForTrial(replicas, nodeId, request))) return false;
+  return true;
+}
+
+/** @throws PEER_UNAVAILABLE the trial takes longer than an election timeout, and goes on */
+function askForTrial(replicas: Replicas, nodeId: NodeId, request: TrialRequest): Promise<boolean> {
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  return callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
 }

@@ -9,20 +9,20 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { addPause, cancelPause } from '../pauses.ts';
-import type { Versioning } from '../state/agenda.ts';
+import type { Trial, Versioning } from '../state/agenda.ts';
 import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
-interface TrialRequest {
+export interface TrialRequest {
   readonly partitionId: PartitionId;
   readonly version: number;
 }
 
-/**
- * A result holds for this many election timeouts, and this many times as long as its trial took.
- */
-const validFactor = 30;
+/** A failure holds for this many election timeouts, and this many times as long as its trial took. */
+const failedFactor = 30;
+/** A pass holds this many times as long as the trials of all partitions take on this node. */
+const passedFactor = 10;
 /** Election timeouts that a trial waits for the applier. */
 const pauseElectionsMax = 10;
 const failureLengthMax = 500;
@@ -36,24 +36,50 @@ export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
   response: flag,
   async answer(replicas, { partitionId, version }) {
     const partition = replicas.partitions.get(partitionId);
-    const versioning = partition?.versioning;
-    if (partition === undefined || versioning === undefined) return false;
-    const isTried = (): boolean =>
-      versioning.trial?.version === version && nowMs(replicas) < versioning.trial.staleAtMs;
-    if (!isTried()) {
-      // The answer is soon enough for the caller who has begun the trial.
-      if (versioning.trying !== undefined) return false;
-      const { agendas } = replicas;
-      versioning.trying = agendas.lastTrial.then(() =>
-        tryInPause(replicas, partition, versioning, version),
-      );
-      agendas.lastTrial = versioning.trying;
-      await versioning.trying;
-      versioning.trying = undefined;
-    }
-    return isTried() && versioning.trial?.failure === undefined;
+    if (partition === undefined) return false;
+    const isTried = (): boolean => validTrial(replicas, partition)?.version === version;
+    if (!isTried()) await tryMigration(replicas, partition, version);
+    return isTried() && partition.versioning?.trial?.failure === undefined;
   },
 };
+
+/**
+ * The last trial, unless it is due again because the state changes. A pass must last until all
+ * other replicas of all partitions have made theirs, one at a time and each after a call.
+ */
+export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
+  const { agendas, partitions, settings } = replicas;
+  const trial = partition.versioning?.trial;
+  if (trial === undefined) return undefined;
+  if (trial.failure !== undefined) return isLongAgo(replicas, trial) ? undefined : trial;
+  if (trial.index < partition.ranging.sinceIndex) return undefined;
+  const roundMs = agendas.trialsMs + partitions.size * settings.tickMs;
+  const staleAtMs = trial.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
+  return nowMs(replicas) < staleAtMs ? trial : undefined;
+}
+
+/** Whether a trial can be repeated without taking much of the node's time. */
+export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: Trial): boolean {
+  return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
+}
+
+/** Makes a trial, or waits for the one that is under way, whatever its version. Never rejects. */
+export function tryMigration(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<void> {
+  const { agendas } = replicas;
+  const { versioning } = partition;
+  if (versioning === undefined) return Promise.resolve();
+  if (versioning.trying !== undefined) return versioning.trying;
+  versioning.trying = agendas.lastTrial.then(async () => {
+    await tryInPause(replicas, partition, versioning, version);
+    versioning.trying = undefined;
+  });
+  agendas.lastTrial = versioning.trying;
+  return versioning.trying;
+}
 
 /** Never rejects. It leaves no result if the applier does not come to a pause. */
 function tryInPause(
@@ -65,8 +91,9 @@ function tryInPause(
   const { clock, electionMs } = replicas.settings;
   const { promise, resolve } = Promise.withResolvers<void>();
   const note = (failure: string | undefined, durationMs: number): void => {
-    const staleAtMs = nowMs(replicas) + validFactor * (electionMs + durationMs);
-    versioning.trial = { version, failure, staleAtMs };
+    const index = Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
+    replicas.agendas.trialsMs += durationMs - (versioning.trial?.durationMs ?? 0);
+    versioning.trial = { version, failure, index, endedMs: nowMs(replicas), durationMs };
     resolve();
   };
   // Such a replica has no state to try, and will meet the switch later, or get a snapshot.

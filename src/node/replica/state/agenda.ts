@@ -19,10 +19,14 @@ export interface Agendas<Partition> {
   isSurveying: boolean;
   /** Whether partitions are being switched, which happens one after the other. */
   isSwitching: boolean;
+  /** Whether the migrations that `holdVersions` holds back are being tried. */
+  isTryingHeld: boolean;
+  /** The sum of the durations of each replica's last trial. */
+  trialsMs: number;
   /** Ends with the last trial of a migration on this node. One runs at a time. */
   lastTrial: Promise<unknown>;
-  /** The surveys of single partitions that are under way, which all who need one share. */
-  readonly surveys: Map<PartitionId, Promise<unknown>>;
+  /** The surveys of a partition or a machine that are under way, which all who need one share. */
+  readonly surveys: Map<PartitionId | string, Promise<unknown>>;
 }
 
 export function newAgendas<Partition>(): Agendas<Partition> {
@@ -34,6 +38,8 @@ export function newAgendas<Partition>(): Agendas<Partition> {
     surveyAtTick: 0,
     isSurveying: false,
     isSwitching: false,
+    isTryingHeld: false,
+    trialsMs: 0,
     lastTrial: Promise.resolve(),
     surveys: new Map(),
   };
@@ -59,6 +65,8 @@ export interface Trial {
   readonly version: number;
   /** Why the migration has failed; undefined if it has passed. */
   readonly failure: string | undefined;
-  /** The state changes, so the trial is then made again. */
-  readonly staleAtMs: number;
+  /** The last entry of the state that was tried. */
+  readonly index: LogIndex;
+  readonly endedMs: number;
+  readonly durationMs: number;
 }

@@ -4,7 +4,7 @@
 import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { machineNameOf, planSwitch, type Survey, survey } from '../../replica/index.ts';
-import type { MachineVersions, WaitLimits } from '../../shared/index.ts';
+import type { MachineVersions, VersionObstacle, WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 
@@ -51,6 +51,7 @@ export async function machineVersions(
 function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {
   const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(found, partitionId) }));
   const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
+  const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
   const needed = found.members.flatMap(({ facts }) =>
     ids.flatMap((id) => facts?.get(id)?.neededVersion || []),
   );
@@ -66,7 +67,9 @@ function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[])
     versions: [...Map.groupBy(plans, ({ version }) => version)]
       .map(([version, all]) => ({ version, partitionIds: all.map((plan) => plan.partitionId) }))
       .sort((one, other) => one.version - other.version),
-    heldBackBy: [...obstacles.values()].slice(0, obstaclesMax),
+    heldBackBy: [...obstacles.values()]
+      .sort((a, b) => isFailure(b) - isFailure(a))
+      .slice(0, obstaclesMax),
     neededVersion:
       isComplete && needed.length > 0 ? needed.reduce((a, b) => Math.min(a, b)) : undefined,
   };

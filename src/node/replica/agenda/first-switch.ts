@@ -1,0 +1,82 @@
+// The first partition that switches ends the way back for its whole machine. So it waits until the
+// migration has passed its trial on all partitions of that machine. These rules are pure, like
+// those of `switch-plan.ts`.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { VersionObstacle } from '../../shared/index.ts';
+import { failedTrial, planSwitch, type Survey } from './switch-plan.ts';
+
+/** A survey of all partitions of one machine. */
+export interface MachineSurvey extends Survey {
+  readonly partitionIds: readonly PartitionId[];
+  /** Those that take part in a split or merge. */
+  readonly changingIds: readonly PartitionId[];
+  /** Whether there may be further partitions by now. */
+  readonly isOutdated: boolean;
+}
+
+export interface DueTrial {
+  readonly partitionId: PartitionId;
+  readonly nodeId: NodeId;
+  /** Whether the last trial there has failed. */
+  readonly hasFailed: boolean;
+}
+
+export interface FirstSwitch {
+  readonly isAllowed: boolean;
+  readonly due: readonly DueTrial[];
+  /** The failed trials, and the members without which a partition cannot be tried. */
+  readonly obstacles: readonly VersionObstacle[];
+}
+
+/**
+ * What the partitions of a machine need before any of them may have `version`. A replica that is
+ * down holds back only its own partition, if another replica can make the trial.
+ */
+export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
+  const due: DueTrial[] = [];
+  const obstacles: VersionObstacle[] = [];
+  let isKnown = !survey.isOutdated;
+  for (const partitionId of survey.partitionIds) {
+    const plan = planSwitch(survey, partitionId);
+    if (plan.version >= version) return { isAllowed: true, due: [], obstacles: [] };
+    // The option `stateMachine` may give each partition another definition.
+    if (plan.newestVersion > 0 && plan.newestVersion < version) continue;
+    const able = survey.members.flatMap(({ nodeId, facts }) => {
+      const { replica, newestVersion = 0 } = facts?.get(partitionId) ?? {};
+      return replica !== undefined && newestVersion >= version ? { nodeId, ...replica } : [];
+    });
+    if (able.length === 0) {
+      if (plan.newestVersion === 0) continue;
+      isKnown = false;
+      obstacles.push(...plan.obstacles);
+    } else if (plan.version === 0) {
+      // A partition without a version is empty, unless a split is about to fill it.
+      isKnown &&= !survey.changingIds.includes(partitionId);
+      continue;
+    }
+    for (const { nodeId, triedVersion, failure } of able) {
+      if (triedVersion === version && failure === undefined) continue;
+      const hasFailed = triedVersion === version && failure !== undefined;
+      due.push({ partitionId, nodeId, hasFailed });
+      if (hasFailed) obstacles.push(failedTrial({ partitionId, nodeId, version }, failure));
+    }
+  }
+  return { isAllowed: isKnown && due.length === 0, due, obstacles };
+}
+
+/**
+ * The latest version that a new partition may begin with: that of the others, while they wait for
+ * their first switch to `version`.
+ */
+export function versionToBegin(survey: MachineSurvey, version: number): number {
+  const reached = survey.partitionIds
+    .map((partitionId) => planSwitch(survey, partitionId))
+    .reduce((most, plan) => Math.max(most, plan.newestVersion < version ? 0 : plan.version), 0);
+  const oldest = survey.members.flatMap(({ facts }) =>
+    survey.partitionIds.map((partitionId) => facts?.get(partitionId)?.oldestVersion ?? 0),
+  );
+  const earliest = oldest.reduce((most, each) => Math.max(most, each), reached);
+  return reached === 0 ? version : Math.min(version, earliest);
+}
