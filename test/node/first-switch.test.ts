@@ -144,7 +144,7 @@ test(
   async () => {
     let trialCount = 0;
     const machine = secondWith(inHundredths);
-    await using cluster = await countedCluster({ partitions: 12 });
+    await using cluster = await countedCluster({ partitions: 6 });
     const lengthy = () => ({
       ...machine(),
       async tryVersion() {
@@ -153,12 +153,22 @@ test(
       },
     });
     await deploy(cluster, lengthy, { holdVersions });
-    await cluster.run(250 * electionMs);
-    assert.equal(trialCount, 36);
+    await cluster.run(25 * electionMs);
+    assert.equal(trialCount, 18);
+    const { type, data } = v1.encode({ name: 'add', input: { key: 'k' } });
+    await cluster.drive(cluster.node('a').replicate(1, type, data));
+    await cluster.run(125 * electionMs);
+    assert.equal(trialCount, 18);
     await deploy(cluster, lengthy);
-    await cluster.run(250 * electionMs);
-    assert.deepEqual(await statusOf(cluster), [[2], '']);
-    assert.equal(trialCount, 72);
+    const versions = () =>
+      cluster
+        .node('a')
+        .status()
+        .partitions.map((each) => each.machineVersion);
+    const isSwitched = () => versions().filter((version) => version === 2).length === 6;
+    await cluster.until(isSwitched, 'all have switched', 100 * electionMs);
+    // A leader tries once more if its last trial is old, and entries have come since.
+    assert.ok(trialCount <= 18 + 18 + 6, `${trialCount} trials`);
   },
 );
 
