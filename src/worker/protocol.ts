@@ -35,6 +35,7 @@ import type {
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { Outcomes } from '../typed/commands/recent-outcomes.ts';
 import type { ApplyBug, StoreTrouble } from '../typed/instance.ts';
 import type { CallbackId, Channel, ChannelEnd } from './channel.ts';
 import type { FlatEntries } from './entries.ts';
@@ -160,6 +161,7 @@ export interface MachineHandlers {
   forgetMachine(id: PartitionId): void;
   agenda(id: PartitionId): Agenda | Promise<Agenda>;
   tryVersion(id: PartitionId, version: number): void | Promise<void>;
+  exchangeOutcomes(id: PartitionId, given: Outcomes | undefined): Outcomes | undefined;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
   /** Does all steps. @returns what the last one yields */
   capture(id: PartitionId, purpose: CapturePurpose, roomBytes: number): Promise<number>;

@@ -33,6 +33,10 @@ export const metaKeys = {
   starts: 'member-starts',
   /** The last starts with this directory. */
   ownStarts: 'own-starts',
+  /** The runtime of the last start, as UTF-8 (`replays.ts`). */
+  runtime: 'runtime',
+  /** What belongs to the snapshots of the last orderly stop (`replays.ts`). */
+  stopNotes: 'stop-notes',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
