@@ -34,6 +34,7 @@ import {
   storedReleases,
 } from './peers/index.ts';
 import type { Presence } from './presence.ts';
+import { runtimeMetadata, storedReplays } from './replays.ts';
 import type { CoreTrace, Replicas } from './replica/index.ts';
 import {
   baseDescriptor,
@@ -102,6 +103,7 @@ export async function buildHost(
     syncedAt: 0,
   });
   const releases = storedReleases({ settings, genesis, roster }, contents.meta);
+  const replays = storedReplays(contents.meta);
   await wal.write({
     writes: stored
       .filter(({ isNew }) => isNew)
@@ -114,6 +116,7 @@ export async function buildHost(
     meta: new Map<string, Uint8Array | undefined>([
       ...membersMetadata(first),
       ...releasesMetadata(releases),
+      ...runtimeMetadata(replays),
       [metaKeys.acceptor, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
@@ -195,6 +198,7 @@ export async function buildHost(
     control,
     services,
     discovery,
+    replays,
     stopTimer: () => {},
     processHold,
     closing: undefined,

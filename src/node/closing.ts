@@ -1,11 +1,13 @@
 // Closes a node: it accepts no new work, transfers its leaderships, finishes accepted writes within
-// a time limit, answers the remaining callers, and closes its adapters.
+// a time limit, stores the states of its typed machines, answers the remaining callers, and closes
+// its adapters.
 
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Host } from './host.ts';
 import { closeStores } from './own-stores.ts';
 import { endPauses, failCalls } from './peers/index.ts';
+import { storeMachines } from './replays.ts';
 import type { Partition } from './replica/index.ts';
 import {
   drainWriter,
@@ -19,7 +21,7 @@ import {
 import { leaveProviders, sendAllGathered } from './services/index.ts';
 import { enterState } from './shared/index.ts';
 
-/** The time limit of each step: accepted writes, state machines, the disk, closing the store. */
+/** The time limit of each step: accepted writes, snapshots, state machines, the disk, the store. */
 const drainMsMax = 2_000;
 
 /** Idempotent: further calls wait for the first one. */
@@ -46,8 +48,11 @@ async function close(host: Host): Promise<void> {
           partitions().every((p) => p.proposals.entries === 0)),
     );
   }
+  const drained = Promise.withResolvers<void>();
+  if (host.node.state === 'closing') await within(host, storeMachines(host, drained.promise));
   // After this, the caller may close what the state machines use, so no more entries are applied.
   host.node.isDrained = true;
+  drained.resolve();
   await until(
     host.replicas,
     drainMsMax,

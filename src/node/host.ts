@@ -5,6 +5,7 @@ import type { Timer } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { Control } from './control/index.ts';
 import type { Peers } from './peers/index.ts';
+import type { Replays } from './replays.ts';
 import type { Replicas } from './replica/index.ts';
 import type { Services } from './services/index.ts';
 import type { Shared } from './shared/index.ts';
@@ -15,6 +16,7 @@ export interface Host extends Shared {
   readonly control: Control;
   readonly services: Services;
   readonly discovery: Discovery;
+  readonly replays: Replays;
   stopTimer: () => void;
   /** Keeps the process alive until the timer is cancelled. */
   readonly processHold: Timer | undefined;

@@ -6,6 +6,7 @@ import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
+import { stopNotesCodec } from '../../src/node/replays.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/comparison/comparing.ts';
 import { sampleTopic } from '../../src/node/replica/comparison/sampling.ts';
@@ -82,6 +83,15 @@ const sampleVerdict = {
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
+  described('stop-notes', stopNotesCodec, [
+    [
+      {
+        snapshotName: '1-9-2',
+        progress: { index: 3, entries: 6, bytes: 700, isDue: false },
+        outcomes: { fromIndex: 4, endIndex: 10, refused: [5, 8] },
+      },
+    ],
+  ]),
   described('given-machines', machinesTopic.response, [
     { names: ['shop'], hasStateMachine: true, firstName: 'shop', partitions: 4 },
   ]),

@@ -119,6 +119,13 @@ export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
+export {
+  type CheckpointProgress,
+  checkpointProgressOf,
+  needsSnapshotAtStop,
+  resumeCheckpoints,
+  snapshotAtStop,
+} from './snapshots/at-stop.ts';
 export { wantCheckpoint } from './snapshots/checkpoints.ts';
 export { type CopiedState, storeCopy } from './snapshots/copies.ts';
 export { askForSizes } from './snapshots/quota.ts';

@@ -5,6 +5,7 @@ import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
 import { applicationMachine } from '../../node/machines.ts';
+import { exchangeOutcomes } from '../../node/replays.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
 import type { EventHub } from '../../node/shared/events.ts';
@@ -99,6 +100,10 @@ export class Machines {
       forgetMachine: (id) => void this.#replicas.delete(id),
       agenda: (id) => of(id).agenda(),
       tryVersion: (id, version) => of(id).tryVersion(version),
+      exchangeOutcomes: (id, given) => {
+        const instance = instanceOf(of(id));
+        return instance && exchangeOutcomes(instance, { events: this.#events, given });
+      },
       apply: (id, entries) => this.#apply(of(id), id, entries),
       async capture(id, purpose, roomBytes) {
         let heldBytes = 0;

@@ -7,6 +7,7 @@ import { nextTurn } from '../../base/sleep.ts';
 import { machineField } from '../../cluster/partition-map.ts';
 import type { Host } from '../../node/host.ts';
 import { prepareKey } from '../../node/machines.ts';
+import type { DistantInstance } from '../../node/replays.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
@@ -109,7 +110,7 @@ export class StandIns {
       this.#shapes.set(id, { name, shape: asked.answer });
     }
     const shape = this.#shapes.get(id)?.shape;
-    return (shape && shaped(this.#standIn(id), shape)) as StateMachine;
+    return (shape && shaped(this.#standIn(id), shape, this.#instanceOf(id))) as StateMachine;
   }
 
   /**
@@ -168,10 +169,14 @@ export class StandIns {
       if (shape === undefined) throw new Error('the option stateMachine has returned nothing');
       const index = shape.has.appliedIndex ? await appliedIndex() : 0;
       this.#shapes.set(id, { name, shape });
-      shaped(Object.assign(machine, { appliedIndex }), shape);
+      shaped(Object.assign(machine, { appliedIndex }), shape, this.#instanceOf(id));
       return index;
     };
     return machine;
+  }
+
+  #instanceOf(id: PartitionId): DistantInstance {
+    return { exchangeOutcomes: (given) => this.#channel.call('exchangeOutcomes', id, given) };
   }
 
   #standIn(id: PartitionId): StandIn {
@@ -234,10 +239,15 @@ export class StandIns {
 }
 
 /** Removes from a stand-in the methods that the real machine lacks. */
-function shaped(machine: StateMachine, { has, definitionId }: Shape): StateMachine {
+function shaped(
+  machine: StateMachine,
+  { has, definitionId }: Shape,
+  instance: DistantInstance,
+): StateMachine {
   for (const [name, isThere] of Object.entries(has))
     if (!isThere) Reflect.set(machine, name, undefined);
-  if (definitionId !== undefined) Reflect.set(machine, instanceKey, { machine: definitionId });
+  if (definitionId !== undefined)
+    Reflect.set(machine, instanceKey, { ...instance, machine: definitionId });
   return machine;
 }
 

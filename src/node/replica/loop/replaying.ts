@@ -19,8 +19,15 @@ import { unservedError } from './unserved.ts';
 /** How many partitions read their first entries together. One by one, they would mostly wait. */
 const readAheadCount = 64;
 
-/** Restores every state machine from its snapshot and the committed entries after it. */
-export async function restoreAll(replicas: Replicas): Promise<void> {
+/**
+ * Restores every state machine from its snapshot and the committed entries after it.
+ *
+ * @param onBase is called between the two
+ */
+export async function restoreAll(
+  replicas: Replicas,
+  onBase: (partition: Partition) => Promise<void>,
+): Promise<void> {
   await openSnapshots(replicas);
   const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
   const bases = served.map((each) => [each, each.storage.durableBase] as const);
@@ -36,8 +43,9 @@ export async function restoreAll(replicas: Replicas): Promise<void> {
   const begin = async (partition: Partition): Promise<void> => {
     const descriptor = unbegun.get(partition);
     if (!unbegun.delete(partition)) return;
-    await beginRestore(replicas, [partition, descriptor]).catch((error: unknown) =>
-      stopForVersion(replicas, partition, error),
+    await beginRestore(replicas, [partition, descriptor]).then(
+      () => onBase(partition),
+      (error: unknown) => stopForVersion(replicas, partition, error),
     );
     endHolds.get(partition)?.();
   };

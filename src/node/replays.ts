@@ -1,0 +1,212 @@
+// Another Node.js or SQLite may compute another state from the same commands. So a node that stops
+// in good order stores the states of its typed machines, and a node that replays commands under
+// another runtime than before says so. Machines of bytes can tell a replay from a restore, and may
+// rely on it, so they are replayed as ever.
+
+import process from 'node:process';
+import { utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { type Codec, decode, encode, flag, list, record, text, whole } from '../base/codec.ts';
+import { isKommanderError } from '../base/errors.ts';
+import { partitionIdMax } from '../cluster/hash-ranges.ts';
+import type { LogIndex } from '../raft/types.ts';
+import { type Outcomes, refusedCountMin } from '../typed/commands/recent-outcomes.ts';
+import type { Instance } from '../typed/instance.ts';
+import { instanceOf } from '../typed/machine.ts';
+import type { CheckpointProgress, Partition, Replicas } from './replica/index.ts';
+import {
+  checkpointProgressOf,
+  needsSnapshotAtStop,
+  restoreAll,
+  resumeCheckpoints,
+  snapshotAtStop,
+  storeMeta,
+  storeMetaLazily,
+} from './replica/index.ts';
+import { decodeMetadata, type EventHub, metaKeys } from './shared/index.ts';
+
+/** Snapshots that a stop takes at a time. */
+const snapshotsAtOnce = 4;
+/** Refusals that a stop stores for all partitions together. Further partitions are replayed. */
+const refusedCountMax = 262_144;
+/** The partitions that a warning names. */
+const namedMax = 32;
+/** The stored name of a runtime is padded, so that a simulation writes as many bytes under each. */
+const runtimeChars = 96;
+
+/** What a replay would have rebuilt, beside the state in the snapshot of a stop. */
+export interface StopNote {
+  readonly snapshotName: string;
+  readonly progress: CheckpointProgress;
+  readonly outcomes: Omit<Outcomes, 'refused'> & { readonly refused: readonly LogIndex[] };
+}
+
+export const stopNotesCodec: Codec<readonly StopNote[]> = list(
+  record<StopNote>({
+    snapshotName: text,
+    progress: record<CheckpointProgress>({
+      index: whole,
+      entries: whole,
+      bytes: whole,
+      isDue: flag,
+    }),
+    outcomes: record<StopNote['outcomes']>({
+      fromIndex: whole,
+      endIndex: whole,
+      refused: list(whole, 2 * refusedCountMin),
+    }),
+  }),
+  partitionIdMax,
+);
+
+export interface Replays {
+  /** Of the last start; undefined for a new store, and one of an earlier release. */
+  readonly lastRuntime: string | undefined;
+  /** By the names of their snapshots. */
+  readonly notes: ReadonlyMap<string, StopNote>;
+}
+
+interface ReplayContext {
+  readonly replicas: Replicas;
+  readonly replays: Replays;
+}
+
+/** @throws WAL_CORRUPT */
+export function storedReplays(meta: ReadonlyMap<string, Uint8Array>): Replays {
+  const [runtime, notes] = [meta.get(metaKeys.runtime), meta.get(metaKeys.stopNotes)];
+  return decodeMetadata('the notes of the last run', () => ({
+    lastRuntime: runtime && utf8Text(runtime).trimEnd(),
+    notes: new Map(notes && decode(stopNotesCodec, notes).map((each) => [each.snapshotName, each])),
+  }));
+}
+
+/** For the first write of a start. Another runtime is replaced only after the warning. */
+export function runtimeMetadata({ lastRuntime }: Replays): [string, Uint8Array][] {
+  return lastRuntime === undefined ? [[metaKeys.runtime, runtimeBytes()]] : [];
+}
+
+function runtimeName(): string {
+  const { node, bun, deno, sqlite } = process.versions;
+  const engine = bun ? `Bun ${bun}` : deno ? `Deno ${deno}` : `Node.js ${node}`;
+  return `${engine}${sqlite ? ` with SQLite ${sqlite}` : ''} on ${process.platform} ${process.arch}`;
+}
+
+function runtimeBytes(): Uint8Array {
+  return utf8Bytes(runtimeName().padEnd(runtimeChars));
+}
+
+/** Brings the state machines of a starting node up to date. @throws as `restoreAll` */
+export async function restoreMachines({ replicas, replays }: ReplayContext): Promise<void> {
+  const restoredIndexes = new Map<Partition, LogIndex>();
+  await restoreAll(replicas, async (partition) => {
+    restoredIndexes.set(partition, partition.applying.machineIndex);
+    const note = replays.notes.get(partition.storage.durableBase?.stored?.name ?? '');
+    if (note === undefined) return;
+    resumeCheckpoints(replicas, partition, note.progress);
+    await outcomesOf(replicas, partition, {
+      ...note.outcomes,
+      refused: [...note.outcomes.refused],
+    });
+  });
+  const { lastRuntime: before = runtimeName() } = replays;
+  if (before === runtimeName()) return;
+  const partitionIds = [...restoredIndexes].flatMap(([partition, index]) =>
+    isReplayed(partition, index) ? partition.id : [],
+  );
+  const fields = { before, now: runtimeName() };
+  if (partitionIds.length === 0)
+    replicas.observe({ level: 'info', name: 'runtime-changed', fields });
+  else {
+    const advice =
+      'this runtime may compute other numbers and texts from the same commands; compare the replicas with verify(), or start the former runtime again and take a checkpoint there';
+    const replayed = { partitionIds: partitionIds.slice(0, namedMax), count: partitionIds.length };
+    const name = 'replayed-under-other-runtime';
+    replicas.observe({ level: 'warn', name, fields: { ...fields, ...replayed, advice } });
+  }
+  storeMeta(replicas, metaKeys.runtime, runtimeBytes());
+}
+
+/** After a crash, acknowledged entries may lie beyond the stored commit index, and come later. */
+function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
+  const { id, machine, versioning, applying, raft } = partition;
+  if (id === 0 || machine === undefined || versioning?.agenda.isBuiltIn) return false;
+  return applying.machineIndex > restoredIndex || raft.log.lastIndex > applying.lastApplied;
+}
+
+/**
+ * Takes the snapshots of a stop, those of the busiest partitions first. The caller limits its wait,
+ * and what is not stored by then is replayed.
+ *
+ * @param drained resolves when the node applies no more entries
+ */
+export async function storeMachines(
+  { replicas, replays }: ReplayContext,
+  drained: Promise<void>,
+): Promise<void> {
+  const partitions = [...replicas.partitions.values()];
+  const waiting = partitions
+    .filter(({ machine, versioning }) => instanceOf(machine) && !versioning?.agenda.isBuiltIn)
+    .filter((partition) => needsSnapshotAtStop(replicas, partition))
+    .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
+  const notes = new Map<Partition, StopNote>();
+  for (const partition of partitions) {
+    const note = replays.notes.get(partition.storage.durableBase?.stored?.name ?? '');
+    if (note !== undefined) notes.set(partition, note);
+  }
+  let refusedCount = [...notes.values()].reduce((sum, note) => sum + refusedIn(note), 0);
+  let isChanged = false;
+  const storeNext = async (): Promise<void> => {
+    for (let next = waiting.pop(); next && !replicas.node.isDrained; next = waiting.pop()) {
+      const earlierCount = refusedIn(notes.get(next));
+      const known = await outcomesOf(replicas, next);
+      if (!known || refusedCount - earlierCount + known.refused.length > refusedCountMax) continue;
+      refusedCount += known.refused.length - earlierCount;
+      const snapshotName = await snapshotAtStop(replicas, next, drained);
+      const outcomes = snapshotName && (await outcomesOf(replicas, next));
+      if (!snapshotName || !outcomes) continue;
+      notes.set(next, { snapshotName, progress: checkpointProgressOf(replicas, next), outcomes });
+      isChanged = true;
+    }
+  };
+  void drained.then(() => {
+    if (isChanged)
+      storeMetaLazily(replicas, metaKeys.stopNotes, encode(stopNotesCodec, [...notes.values()]));
+  });
+  await Promise.all(Array.from({ length: snapshotsAtOnce }, storeNext));
+}
+
+function refusedIn(note: StopNote | undefined): number {
+  return note?.outcomes.refused.length ?? 0;
+}
+
+/** What the stand-in for a typed machine in another thread has in place of its instance. */
+export interface DistantInstance {
+  exchangeOutcomes(given: Outcomes | undefined): Promise<Outcomes | undefined>;
+}
+
+async function outcomesOf(
+  { events }: Replicas,
+  { machine }: Partition,
+  given?: Outcomes,
+): Promise<Outcomes | undefined> {
+  const instance = instanceOf(machine) as Instance<unknown> | DistantInstance | undefined;
+  if (instance === undefined) return undefined;
+  if ('outcomes' in instance) return exchangeOutcomes(instance, { events, given });
+  return await instance.exchangeOutcomes(given).catch((error: unknown) => {
+    // The application's thread has ended.
+    if (isKommanderError(error)) return undefined;
+    throw error;
+  });
+}
+
+/**
+ * Gives a machine the outcomes that its feeds knew before the stop, or reads them for the next one.
+ *
+ * @returns undefined if the application listens to replays, and so must get them
+ */
+export function exchangeOutcomes(
+  instance: Instance<unknown>,
+  { events, given }: { readonly events: EventHub; readonly given: Outcomes | undefined },
+): Outcomes | undefined {
+  if (given !== undefined) instance.outcomes = given;
+  return events.has('entryRestored') ? undefined : instance.outcomes;
+}

@@ -1,0 +1,101 @@
+// The snapshot of a replica whose node stops. It becomes the base of the log, so the next start
+// replays nothing. It is no checkpoint: the log keeps its entries for feeds and followers, and the
+// count towards the next checkpoint goes on after the start.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { descriptorOf, isBorrowed, originalIndex } from '../../shared/index.ts';
+import { addPause } from '../pauses.ts';
+import { isNeededBySplit } from '../ranges/in-memory.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { wantCheckpoint } from './checkpoints.ts';
+import { holdLog } from './retention.ts';
+import { takeDueSnapshot } from './snapshots.ts';
+import { lastSnapshotBytes } from './stored.ts';
+
+/** A larger snapshot would not be ready in time. */
+const snapshotBytesMax = 67_108_864;
+
+/** How near a replica is to its next checkpoint. */
+export interface CheckpointProgress {
+  readonly index: LogIndex;
+  readonly entries: number;
+  readonly bytes: number;
+  readonly isDue: boolean;
+}
+
+/** Whether a start would replay commands that a snapshot can spare it. */
+export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): boolean {
+  const { id, machine, applying, ranging, snapshots, storage } = partition;
+  if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
+  if (partition.stopped !== undefined || !hasReplica(partition)) return false;
+  // The replay of a state that differs from those of the others may mend it.
+  if (replicas.comparisons.replicas.get(id)?.difference !== undefined) return false;
+  // Splits and merges take their own snapshots, in an order that they rely on.
+  if (changeOf(replicas.cluster.map, id) !== undefined || ranging.applied.sealedFor !== undefined)
+    return false;
+  if (isBorrowed(storage.durableBase) || isNeededBySplit(replicas, partition)) return false;
+  const base = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
+  const isChanged = applying.machineIndex > (base?.machineIndex ?? 0);
+  return isChanged && lastSnapshotBytes(partition) <= snapshotBytesMax;
+}
+
+/**
+ * Stores the state with all committed entries. Never rejects, but the caller must limit its wait.
+ *
+ * @param drained no further entry is applied before it resolves
+ * @returns the name of the snapshot, if one was stored
+ */
+export function snapshotAtStop(
+  replicas: Replicas,
+  partition: Partition,
+  drained: Promise<void>,
+): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    addPause(replicas, partition, {
+      index: Math.max(partition.raft.log.commitIndex, partition.applying.lastApplied),
+      miss: () => resolve(undefined),
+      async run() {
+        resolve(await stored(replicas, partition));
+        await drained;
+      },
+    });
+  });
+}
+
+async function stored(replicas: Replicas, partition: Partition): Promise<string | undefined> {
+  const { id: partitionId, snapshots, applying, gaps, raft } = partition;
+  await snapshots.taking;
+  if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;
+  try {
+    const fromIndex = originalIndex(gaps, raft.log.compactedIndex) + 1;
+    holdLog(replicas, partition, { fromIndex, owner: 'stop' });
+    await takeDueSnapshot(replicas, partition, 'checkpoint');
+    await snapshots.taking;
+  } catch (error) {
+    // The log has every entry, so the stop goes on.
+    const level = isKommanderError(error) ? 'warn' : 'error';
+    replicas.observe({ level, name: 'snapshot-not-stored', fields: { partitionId, error } });
+  }
+  const { latest } = snapshots;
+  return latest?.index === applying.lastApplied
+    ? descriptorOf(latest.data)?.stored?.name
+    : undefined;
+}
+
+export function checkpointProgressOf(replicas: Replicas, partition: Partition): CheckpointProgress {
+  const { index, entries, bytes } = partition.checkpoints;
+  return { index, entries, bytes, isDue: replicas.checkpoints.due.has(partition) };
+}
+
+/** Called at a start, before the first entry. */
+export function resumeCheckpoints(
+  replicas: Replicas,
+  partition: Partition,
+  { isDue, ...counts }: CheckpointProgress,
+): void {
+  Object.assign(partition.checkpoints, counts);
+  if (isDue) wantCheckpoint(replicas, partition);
+}
