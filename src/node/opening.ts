@@ -12,11 +12,11 @@ import type { Host } from './host.ts';
 import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
+import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
 import {
   measureMemory,
   noteStoreTrouble,
-  restoreAll,
   startUnlessFull,
   stopReplica,
 } from './replica/index.ts';
@@ -79,7 +79,7 @@ export async function openHost(
     opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(host);
     for (const damage of damages) stopReplica(host.replicas, ...damage);
-    await startUnlessFull(host.replicas, () => restoreAll(host.replicas));
+    await startUnlessFull(host.replicas, () => restoreMachines(host));
     checkOwnStores(host);
     measureMemory(host.replicas, true);
     opened.add(options.transport);
