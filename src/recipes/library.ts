@@ -1,6 +1,7 @@
-// What the recipes use of the library wherever they run. All of it but `isJson` is public, but
+// What the recipes use of the library wherever they run. Most of it is public, but
 // `../index.ts` would bring the node, and Node.js with it, into a client.
 
+export { errorText, errorTextLengthMax } from '../base/error-text.ts';
 export { FreeKommanderError as KommanderError, isKommanderError } from '../base/errors.ts';
 export { isJson } from '../base/json-flaws.ts';
 export type { ReadOptions, WaitOptions } from '../ports/call-options.ts';

@@ -7,6 +7,7 @@ import type { Agenda } from '../ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import { outcomeCodec } from './commands/outcome.ts';
 import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
+import { checkClientNumbers } from './data/json-codec.ts';
 import type { MachineDefinition } from './definition.ts';
 import type { Instance } from './instance.ts';
 import { MemoryStore } from './memory/memory-store.ts';
@@ -116,7 +117,7 @@ function stateMachineOf(
   };
   const store: ServiceStore =
     storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
-  const replica: Replica = { versions, store, instance };
+  const replica: Replica = { versions, store, instance, failedTimers: {} };
   return {
     ...store.methods,
     [instanceKey]: instance,
@@ -149,6 +150,7 @@ function stateMachineOf(
     ...(accepts && {
       accepts(type, data) {
         const command = commandIn(newest, { type, data });
+        if (newest.definition.codec === undefined) checkClientNumbers(data);
         return passes(check, command) && accepts(command);
       },
     }),

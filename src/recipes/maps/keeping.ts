@@ -1,7 +1,7 @@
 // An entry of a map that lives as long as its process renews it, as in a registry of services.
 
 import { type Context, ignoreFailure, onAbort, send, sleep } from '../calls/context.ts';
-import { isKommanderError, type WaitOptions } from '../library.ts';
+import { errorText, isKommanderError, type WaitOptions } from '../library.ts';
 import { anOption, jsonTextOf, optionsCheck } from '../operation.ts';
 import { type Key, keep, remove } from './table.ts';
 
@@ -57,7 +57,9 @@ export async function keepAlive(
         isWarned = false;
       } catch (error) {
         if (isWarned || isKommanderError(error, 'NODE_CLOSED')) continue;
-        context.warn(`the entry "${key}" of the map "${name}" was not renewed: ${String(error)}`);
+        context.warn(
+          `the entry "${key}" of the map "${name}" was not renewed: ${errorText(error)}`,
+        );
         isWarned = true;
       }
     }

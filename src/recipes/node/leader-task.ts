@@ -7,6 +7,7 @@ import { onAbort, pollMs, sleep } from '../calls/context.ts';
 import { waitFor } from '../calls/waiting.ts';
 import type { Lease } from '../leases/lease.ts';
 import type { LeaseOptions } from '../leases/request.ts';
+import { errorText } from '../library.ts';
 import { type Lock, lockOf } from '../locks/lock.ts';
 import { optionsCheck } from '../operation.ts';
 import type { NodeContext } from './partition.ts';
@@ -49,7 +50,7 @@ export function startLeaderTask(
   },
 ): LeaderTask {
   const warn = (error: unknown): void =>
-    context.warn(`the leader task "${name}" failed: ${String(error)}`);
+    context.warn(`the leader task "${name}" failed: ${errorText(error)}`);
   const { name, task, onError = warn, ...leaseOptions } = options;
   checkFunctions({ task, onError });
   context.closed.throwIfAborted();

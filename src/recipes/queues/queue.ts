@@ -4,11 +4,11 @@
 import { ask, type Context, send } from '../calls/context.ts';
 import { sendIfSwitched } from '../calls/switching.ts';
 import { waitFor } from '../calls/waiting.ts';
-import { errorText } from '../error-text.ts';
 import { type Holding, obtain } from '../leases/lease.ts';
 import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
 import { leaseLost } from '../leases/table.ts';
 import type { WaitOptions } from '../library.ts';
+import { errorText } from '../library.ts';
 import type { StoredItem } from '../state.ts';
 import * as operations from './operations.ts';
 import { pushJob } from './pushing.ts';

@@ -4,9 +4,9 @@
 
 import { type Context, onAbort, send } from '../calls/context.ts';
 import { waitFor } from '../calls/waiting.ts';
-import { errorText } from '../error-text.ts';
 import type { Holding, Lease } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
+import { errorText } from '../library.ts';
 import type { Retries } from '../state.ts';
 import { type Exchange, exchange, exchangeLimits, type Grant } from './exchange.ts';
 import type { JobHandler, RunningJob } from './types.ts';

@@ -3,10 +3,9 @@
 
 import { ask, type Context, ignoreFailure, onAbort, send, sleep } from '../calls/context.ts';
 import { waitFor } from '../calls/waiting.ts';
-import { errorText } from '../error-text.ts';
 import { type Holding, type Lease, obtain } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
-import { isKommanderError } from '../library.ts';
+import { errorText, isKommanderError } from '../library.ts';
 import type { Definition, ScheduleRun, ScheduleView } from '../schedule-state.ts';
 import { type DueTimes, nextStep, type SchedulePolicy } from './plan.ts';
 import { advance, answerMsMax, define, finish, look } from './table.ts';

@@ -5,9 +5,9 @@ import { ask, type Context, type RecipeWriteOptions } from '../calls/context.ts'
 import { stopPatiently } from '../calls/stopping.ts';
 import { sendIfSwitched } from '../calls/switching.ts';
 import type { PatienceOptions } from '../calls/waiting.ts';
-import { errorText } from '../error-text.ts';
 import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
 import type { ReadOptions } from '../library.ts';
+import { errorText } from '../library.ts';
 import { aName, aNumber, anOption, optionsCheck } from '../operation.ts';
 import type { Definition, EndedRun, ScheduleRun } from '../schedule-state.ts';
 import { type Caller, isOwn, type ScheduledTask, serve } from './caller.ts';

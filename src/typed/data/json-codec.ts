@@ -3,6 +3,7 @@
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { flawIn, isSoundParsed } from '../../base/json-flaws.ts';
+import { changedNumberIn } from '../../base/json-numbers.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 
 /** `encode` throws a TypeError that names the place; `decode` throws MalformedBytesError. */
@@ -19,6 +20,12 @@ export const jsonCodec: Codec<unknown> = {
     return value;
   },
 };
+
+/** For the valid JSON of a client, whose language may have larger numbers. @throws TypeError */
+export function checkClientNumbers(bytes: Uint8Array): void {
+  const change = changedNumberIn(utf8Text(bytes));
+  if (change !== undefined) throw new TypeError(change);
+}
 
 const slabBytes = 16_384;
 let slab = new ArrayBuffer(0);

@@ -5,7 +5,7 @@ import { watch } from '../../base/thenables.ts';
 import type { Operation } from '../commands/operations.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
-import { jsonCodec } from '../data/json-codec.ts';
+import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { consumersOf } from './consumers.ts';
@@ -54,6 +54,7 @@ export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {
 /** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */
 function answerToJson(replica: Replica, { queries }: Version, bytes: Uint8Array): unknown {
   const { name, argument } = (jsonCodec.decode(bytes) ?? {}) as Record<string, unknown>;
+  checkClientNumbers(bytes);
   const query = typeof name === 'string' ? queries.get(name) : undefined;
   if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
   const input = parsed(query.options?.input, argument);

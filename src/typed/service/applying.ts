@@ -16,6 +16,7 @@ import { commandIn } from './calls.ts';
 import { copiedResult, failureAt, outcomeOf } from './commands.ts';
 import { applyConsumerStep, consumerCall } from './consumers.ts';
 import { Context, type Occasion, Refused } from './context.ts';
+import { type FailedTimers, noteFailedTimer } from './failed-timers.ts';
 import {
   type Call,
   callType,
@@ -42,6 +43,7 @@ export interface Replica {
   readonly versions: Versions;
   readonly store: ServiceStore;
   readonly instance: Instance<object>;
+  readonly failedTimers: FailedTimers;
 }
 
 /** The timers that one entry fires. Other writes get their turn before the next such entry. */
@@ -194,6 +196,10 @@ function runCommand(
         ? refusalOf(name, error)
         : failureAt(step, error, { definition, instance, entry, isUndone: store.isAtomic });
     if (step === 'apply') {
+      if (!('inputs' in cause)) {
+        const firing = { timer: cause, entry, timeMs: occasion.timeMs, thrown: error };
+        noteFailedTimer(replica.failedTimers, instance.observe, firing);
+      }
       // The texts of errors differ between releases of Node.js, so none gets into the journal.
       const facts =
         error instanceof Refused ? [error.code, failure.error.cause] : ['COMMAND_FAILED'];

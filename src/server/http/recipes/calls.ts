@@ -16,9 +16,11 @@ import type { ReadOptions } from '../../../index.ts';
 import { type Answer, jsonOf, parseInteger, parseQuery } from '../../../net/index.ts';
 import { idOf } from '../../../recipes/node/partition.ts';
 import { awaitChange, checkedCall } from '../../../recipes/node/serving.ts';
+import { addAll, type NewJob } from '../../../recipes/queues/adding.ts';
 import { checkFields, onceRules } from '../keys/batch-operations.ts';
 import { onceOptions, scopedOptions, writeTimeoutMs } from '../keys/idempotency.ts';
 import type { HttpContext, KeyValueService } from '../service.ts';
+import { checkNumbers } from './numbers.ts';
 import { whileWaiting } from './waits.ts';
 
 /** Milliseconds for which a query is held, at most. */
@@ -42,9 +44,11 @@ export async function callAlone(service: KeyValueService, context: HttpContext):
   const age = parseQuery(context.query, ['age-ms'])['age-ms'];
   const ageMs = parseInteger('age-ms', age, { min: 0, max: Number.MAX_SAFE_INTEGER });
   // No other call of a client comes near the limit.
-  const given = jsonOf(await context.readBody(batchLimits.bytesMax, 'job'));
+  const body = await context.readBody(batchLimits.bytesMax, 'job');
+  const given = jsonOf(body);
   if (!isRecipeCall(given))
     throw invalidArgument('body', 'the body must be the JSON of an operation "recipe"');
+  checkNumbers(body);
   const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given);
   const headers = { 'kommander-node': service.node.nodeId };
   return { status: 200, headers, body: `${harmless(JSON.stringify(outcome))}\n` };
@@ -58,6 +62,8 @@ export async function runCall(
 ): Promise<RecipeOutcome> {
   const { call, isCommand } = checkedCall(fields.call);
   checkFields(fields, isCommand ? commandRules : queryRules, 'call');
+  if (call.kind === addAll.kind)
+    for (const { json } of (call as object as { jobs: NewJob[] }).jobs) checkNumbers(json);
   const operation = fields as object as RecipeOperation;
   const { unlike, waitMs, consistency, maxStalenessMs } = operation;
   if ((unlike === undefined) !== (waitMs === undefined))

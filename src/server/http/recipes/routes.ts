@@ -1,9 +1,9 @@
 // The routes of locks, elections, sequences, queues and schedules, for programs that have nothing
 // but HTTP. The contract is docs/reference/http-recipes.md.
 
+import { errorText } from '../../../base/error-text.ts';
 import { invalidArgument, isKommanderError } from '../../../base/errors.ts';
 import { jsonOf, type RouteTable } from '../../../net/index.ts';
-import { errorText } from '../../../recipes/error-text.ts';
 import { type LeaseId, leaseLost, release, renew } from '../../../recipes/leases/table.ts';
 import { type ElectedLeader, electionOf, nextLeader } from '../../../recipes/locks/election.ts';
 import { lockOf } from '../../../recipes/locks/lock.ts';
@@ -16,6 +16,7 @@ import { keyValueLimits } from '../../store/command.ts';
 import { waitMsMax } from '../limits.ts';
 import type { HttpRoute } from '../service.ts';
 import { acquireLock, takeJob } from './leases.ts';
+import { checkNumbers } from './numbers.ts';
 import { numberIn, querying, type RecipeRequest, required, write, writing } from './request.ts';
 import { listSchedules, removeSchedule, showSchedule } from './schedules.ts';
 import { whileWaiting } from './waits.ts';
@@ -68,7 +69,7 @@ export const recipeRoutes: RouteTable<HttpRoute> = {
   ),
   'POST /v1/queues/{name}/fail': writing(['token'], async (request) => {
     const body = await request.context.readBody(keyValueLimits.valueBytesMax);
-    return await onLease(request, queue.fail, { error: errorText(Buffer.from(body)) });
+    return await onLease(request, queue.fail, { error: errorText(Buffer.from(body).toString()) });
   }),
   'GET /v1/queues/{name}/size': querying([], ({ recipes, name, read }) =>
     queueOf(recipes, name).counts(read),
@@ -142,7 +143,9 @@ async function push(request: RecipeRequest): Promise<object> {
     attempts: numberIn(request, 'attempts'),
     backoffMs: numberIn(request, 'backoff-ms'),
   };
-  const value = jsonOf(await context.readBody(keyValueLimits.valueBytesMax, 'job'));
+  const body = await context.readBody(keyValueLimits.valueBytesMax, 'job');
+  const value = jsonOf(body);
   if (value === undefined) throw invalidArgument('body', 'the body must be the JSON of the job');
+  checkNumbers(body);
   return { id: await write(request, add, { name, value, ...settings }, once) };
 }

@@ -1,0 +1,79 @@
+// The text that is kept of an error when nothing else is: that of a failed job, run or event.
+
+export const errorTextLengthMax = 1_024;
+
+/** The errors in one text. It also ends a cycle of causes. */
+const errorCountMax = 8;
+
+/** The text of whatever was thrown, and those of its causes. Never throws. */
+export function errorText(thrown: unknown): string {
+  const errors = [thrown];
+  const texts: string[] = [];
+  for (const error of errors) {
+    texts.push(ownText(error));
+    for (const cause of causesOf(error))
+      if (errors.length < errorCountMax && !errors.includes(cause)) errors.push(cause);
+  }
+  const isNews = (text: string, at: number): boolean =>
+    !texts.slice(0, at).some((earlier) => earlier.includes(text));
+  const shown = texts.filter(isNews);
+  // A long message must leave room for its causes.
+  const restLength = shown.slice(1).reduce((sum, text) => sum + text.length + causedBy.length, 0);
+  shown[0] =
+    shown[0]?.slice(0, Math.max(errorTextLengthMax / 2, errorTextLengthMax - restLength)) ?? '';
+  return shown.join(causedBy).slice(0, errorTextLengthMax).toWellFormed();
+}
+
+const causedBy = '; caused by ';
+
+function ownText(error: unknown): string {
+  try {
+    const isObject = typeof error === 'object' && error !== null;
+    const isBare = isObject && (error.toString === undefined || isBareText(String(error)));
+    return (isBare ? objectText(error) : String(error)).slice(0, errorTextLengthMax);
+  } catch {
+    return 'an error that has no text';
+  }
+}
+
+function isBareText(text: string): boolean {
+  return text.startsWith('[object ');
+}
+
+/** The fields that tell what went wrong. Others may hold a request with its credentials. */
+const tellingFields = [
+  'name',
+  'message',
+  'code',
+  'status',
+  'statusCode',
+  'statusText',
+  'type',
+  'reason',
+  'detail',
+  'error',
+];
+
+function objectText(error: object): string {
+  const plain = (names: readonly string[]): string[] =>
+    names.flatMap((name) => {
+      const value: unknown = Reflect.get(error, name);
+      return Object(value) === value || value === undefined ? [] : `${name}: ${String(value)}`;
+    });
+  const telling = plain(tellingFields);
+  const fields = telling.length > 0 ? telling : plain(Object.keys(error).slice(0, 16));
+  return `{ ${fields.join(', ')} }`;
+}
+
+/** An `AggregateError` has `errors`, and some clients reject with `{ error }`. */
+function causesOf(thrown: unknown): unknown[] {
+  try {
+    const { cause, errors, error } = Object(thrown) as Record<string, unknown>;
+    const several: unknown[] = Array.isArray(errors) ? errors.slice(0, errorCountMax) : [];
+    const inner = typeof error === 'object' ? error : undefined;
+    return [cause, inner, ...several].filter((each) => each !== undefined && each !== null);
+  } catch {
+    // A getter of the application has thrown, and the first error is the one to report.
+    return [];
+  }
+}
