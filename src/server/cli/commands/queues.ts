@@ -1,6 +1,7 @@
 // `kommander queue`: adds jobs, runs a program for one, and looks after those that have failed.
 
 import type { Command } from 'commander';
+import { changedNumberIn } from '../../../base/json-numbers.ts';
 import type { Queue } from '../../../client/with-recipes.ts';
 import { jsonOf } from '../../../net/index.ts';
 import { usageError } from '../../input/usage-error.ts';
@@ -120,11 +121,13 @@ async function push(
     backoffMs: flags.backoff === undefined ? undefined : timeIn('--backoff', flags.backoff),
   };
   if (json !== undefined) checkExact(json, 'JSON', 'pass it through standard input');
-  const value = jsonOf(
-    json === undefined ? await standardInput(keyValueLimits.valueBytesMax) : Buffer.from(json),
-  );
+  const bytes =
+    json === undefined ? await standardInput(keyValueLimits.valueBytesMax) : Buffer.from(json);
+  const value = jsonOf(bytes);
   if (value === undefined)
     throw usageError(`the job is not JSON; put a text in quotes: '"text"'`, { option: 'JSON' });
+  const change = changedNumberIn(Buffer.from(bytes).toString());
+  if (change !== undefined) throw usageError(change, { option: 'JSON' });
   const id = await (await queueOf(command, name)).push(value, settings);
   show(command, { id }, () => `${id}\n`);
 }

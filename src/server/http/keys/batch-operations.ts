@@ -16,6 +16,7 @@ import { lifetimeRules } from '../../../client/protocol/lifetimes.ts';
 import { isBase64 } from '../../../client/protocol/limits.ts';
 import { bodyTooLarge, jsonOf } from '../../../net/index.ts';
 import { isValidKey, type KeyValueCommand, keyValueLimits } from '../../store/command.ts';
+import { checkNumbers } from '../recipes/numbers.ts';
 import { lifetimeOf } from './parameters.ts';
 
 const aCount = { min: 0, max: Number.MAX_SAFE_INTEGER };
@@ -61,6 +62,7 @@ const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
 export function parseBatch(body: Uint8Array): readonly unknown[] {
   const list = jsonOf(body);
   const { operationsMax } = batchLimits;
+  if (Array.isArray(list) && list.some((each) => Object(each).op === 'recipe')) checkNumbers(body);
   if (Array.isArray(list) && list.length > 0 && list.length <= operationsMax) return list;
   throw invalidArgument(
     'body',
