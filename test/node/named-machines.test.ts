@@ -59,7 +59,7 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   assert.equal(a.status().partitions.at(-1)?.machine, 'tens');
   assert.deepEqual(complaintsOf(cluster), []);
   assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'replica-released'));
-  assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 6);
+  assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 7);
   const pointsToMachines = { code: 'INVALID_ARGUMENT', message: /route\(key, machine\)/ };
   assert.throws(() => a.partitionOf('k'), pointsToMachines);
   await assert.rejects(a.route('k').replicate('t', text('x')), pointsToMachines);

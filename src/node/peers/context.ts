@@ -24,6 +24,8 @@ export interface Releases {
   hasLedger: boolean;
   /** Whether some partition has a version that a step has chosen, here or on a peer. */
   hasServices: boolean;
+  /** Whether a replica on this node has an upgraded journal. */
+  hasUpgradedJournal: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

@@ -90,6 +90,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
       isUsed: ({ releases, cluster: { map } }) => releases.hasServices || map.machines.length > 0,
     },
   },
+  journals: {
+    generation: 7,
+    title: 'consumers with attempts, and separate bounds for refusals',
+    stored: { isUsed: ({ releases }) => releases.hasUpgradedJournal },
+  },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

@@ -45,6 +45,7 @@ export { isGettingReplicas, nodesOf, ownReplicaId } from './members.ts';
 export { Outbox } from './outbox.ts';
 export {
   hearRelease,
+  noteJournalUpgraded,
   noteLedgerUsed,
   noteServicesUsed,
   releasesMetadata,

@@ -22,6 +22,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
     hasLedger: false,
     hasServices: false,
+    hasUpgradedJournal: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -101,4 +102,9 @@ export function noteLedgerUsed({ releases }: Peers): void {
 /** Some partition has a version that a step has chosen, here or on a peer. */
 export function noteServicesUsed({ releases }: Peers): void {
   releases.hasServices = true;
+}
+
+/** A replica on this node has an upgraded journal. */
+export function noteJournalUpgraded({ releases }: Peers): void {
+  releases.hasUpgradedJournal = true;
 }

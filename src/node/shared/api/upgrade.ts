@@ -19,7 +19,8 @@ export type FeatureName =
   | 'hosts'
   | 'gaps'
   | 'groups'
-  | 'services';
+  | 'services'
+  | 'journals';
 
 /** A member that keeps the cluster from using a feature. */
 export interface FeatureObstacle {
