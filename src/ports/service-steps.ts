@@ -32,7 +32,12 @@ export interface Agenda {
    * learns of that only from an entry.
    */
   readonly correctedBeforeMs: number;
+  /** Only a service of `defineMachine` has it, if it may have events. */
+  readonly journal?: JournalStage;
 }
+
+/** A journal has the rules of earlier releases until the leader upgrades it, when that is `wanted`. */
+export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
 export type ServiceStep =
   /** Migrates the state, unless it has this version or a later one. */
@@ -42,12 +47,20 @@ export type ServiceStep =
   /** Gives a partition that has had no command the initial state of this version. */
   | { readonly kind: 'begin'; readonly version: number };
 
+/** The step `journal` is `begin`, and also upgrades the journal. Generation 6 stops at it. */
+export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
+
 /** The type of the entry. Earlier releases stop at it. */
 export const serviceStepType = '_service';
 
-export const serviceStepCodec: Codec<ServiceStep> = versioned(
+export const serviceStepCodec: Codec<LeaderStep> = versioned(
   1,
-  variant<ServiceStep>({ switch: { version: whole }, fire: {}, begin: { version: whole } }),
+  variant<LeaderStep>({
+    switch: { version: whole },
+    fire: {},
+    begin: { version: whole },
+    journal: { version: whole },
+  }),
 );
 
 /** For a machine of bytes with `agenda`: the step in an entry, or undefined for any other entry. */
@@ -55,5 +68,7 @@ export function serviceStepOf(entry: {
   readonly type: string;
   readonly data: Uint8Array;
 }): ServiceStep | undefined {
-  return entry.type === serviceStepType ? decode(serviceStepCodec, entry.data) : undefined;
+  if (entry.type !== serviceStepType) return undefined;
+  const step = decode(serviceStepCodec, entry.data);
+  return step.kind === 'journal' ? { ...step, kind: 'begin' } : step;
 }

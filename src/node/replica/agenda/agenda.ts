@@ -5,6 +5,7 @@
 import type { Agenda } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
+import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { tickHolds } from './holding.ts';
@@ -50,6 +51,8 @@ async function attend(replicas: Replicas, partition: Partition): Promise<void> {
       if (agenda === undefined) return;
       noteVersion(replicas, partition, agenda);
       reviewSwitch(replicas, partition);
+      if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
+        await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
       if (agenda.dueMs === undefined) pending.delete(partition);
       else pending.set(partition, agenda);
       if (!isDue(agenda, timeMsOf(replicas))) return;

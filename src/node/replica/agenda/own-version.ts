@@ -4,7 +4,7 @@
 import { isThenable } from '../../../base/thenables.ts';
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { checkUpgraded, noteServicesUsed } from '../../peers/index.ts';
+import { checkUpgraded, noteJournalUpgraded, noteServicesUsed } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
 import { lackedVersion } from '../machine-failed.ts';
 import { spaceHere } from '../replicas.ts';
@@ -36,6 +36,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
     awaitedUntilTick: 0,
   };
   partition.versioning.agenda = agenda;
+  if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
   if (agenda.version === known) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
   wakeWrites(replicas, partition);

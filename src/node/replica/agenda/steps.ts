@@ -2,7 +2,7 @@
 
 import { encode } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { type ServiceStep, serviceStepCodec } from '../../../ports/service-steps.ts';
+import { type LeaderStep, serviceStepCodec } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';
 import type { CommitResult } from '../../shared/index.ts';
 import { limitsIn, OutgoingPayload, systemTypes, typeBytes, waited } from '../../shared/index.ts';
@@ -15,7 +15,7 @@ import { LocalOrigin, Proposal } from '../state/proposals.ts';
 export function submitStep(
   replicas: Replicas,
   partition: Partition,
-  step: ServiceStep,
+  step: LeaderStep,
 ): Promise<CommitResult> {
   const payload = new OutgoingPayload(
     typeBytes(systemTypes.service),
@@ -31,7 +31,7 @@ export function submitStep(
     };
     submitProposal(replicas, partition, new Proposal([payload], handling));
     // The writes in the queue wait for this step.
-    if (step.kind === 'begin') overtake(partition);
+    if (step.kind === 'begin' || step.kind === 'journal') overtake(partition);
   });
 }
 

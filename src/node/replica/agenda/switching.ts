@@ -6,7 +6,7 @@ import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { termAt } from '../../../raft/log.ts';
-import { callPeer, checkUpgraded } from '../../peers/index.ts';
+import { callPeer, checkUpgraded, isAvailable } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
@@ -120,7 +120,9 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
   versioning.isBeginning = true;
   try {
     checkUpgraded(replicas.peers, 'services');
-    await submitStep(replicas, partition, { kind: 'begin', version });
+    const isUpgraded =
+      versioning.agenda.journal !== undefined && isAvailable(replicas.peers, 'journals');
+    await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
   } catch (error) {
     replicas.agendas.behind.add(partition);
     noteStepFailed(replicas, partition, error);
