@@ -9,9 +9,9 @@ import { FreeKommanderError } from '../base/errors.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { jsonIn } from '../typed/data/json-codec.ts';
 import { checkedHeader, firstHeader, type Header } from '../typed/service/header.ts';
-import { recordBytes } from '../typed/service/journal.ts';
-import type { JournalRecord, JournalTable, Timer, TimerTable } from '../typed/service/store.ts';
-import { type Connection, rowsOf } from './connection.ts';
+import type { Timer, TimerTable } from '../typed/service/store.ts';
+import type { Connection } from './connection.ts';
+import { SqliteJournal } from './journal-table.ts';
 import type { Table } from './schema.ts';
 
 /** What is stored once for the whole database. */
@@ -66,7 +66,7 @@ const timersPerPage = 256;
 export class OwnTables {
   readonly summary: Summary;
   readonly timers: TimerTable;
-  readonly journal: JournalTable;
+  readonly journal: SqliteJournal;
   readonly #connection: Connection;
   /** The first timer, if it was looked up since the timers last changed. */
   #first: { readonly timer: Timer | undefined } | undefined;
@@ -77,7 +77,7 @@ export class OwnTables {
     const isEmpty = connection.own('SELECT 1 FROM sqlite_schema').get() === undefined;
     this.summary = isEmpty ? firstSummary(logId) : storedSummary(connection);
     this.timers = this.#timerTable();
-    this.journal = journalTable(connection, this.summary);
+    this.journal = new SqliteJournal(connection, this.summary);
     if (!isEmpty) return;
     connection.atomically(() => {
       connection.raw.exec(definitions);
@@ -110,8 +110,7 @@ export class OwnTables {
 
   /** Called when rows of `keyedTables` have come or gone with their keys. */
   recount(): void {
-    const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
-    this.summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;
+    this.journal.recount();
     this.#first = undefined;
   }
 
@@ -247,33 +246,4 @@ function firstSummary(logId: string): Summary {
 function keyedTable(name: string, columns: readonly string[]): Table {
   const identity = columns.slice(0, 2);
   return { name, columns, identity, order: identity.join(), key: 'key' };
-}
-
-function journalTable(connection: Connection, summary: Summary): JournalTable {
-  return {
-    get byteCount() {
-      return summary.journalBytes;
-    },
-    append(added) {
-      const bytes = recordBytes(added);
-      connection
-        .own('INSERT INTO _kommander_journal VALUES (?, ?, ?, ?)')
-        .run(added.position, added.key, bytes, JSON.stringify(added));
-      summary.journalBytes += bytes;
-    },
-    *after(position) {
-      // A statement of its own lets iterations overlap.
-      const statement = connection.raw.prepare(
-        'SELECT json FROM _kommander_journal WHERE position > ? ORDER BY position, key',
-      );
-      for (const { json } of rowsOf(statement, position))
-        yield JSON.parse(json as string) as JournalRecord;
-    },
-    dropThrough(position) {
-      const rows = 'FROM _kommander_journal WHERE position <= ?';
-      const dropped = connection.own(`SELECT total(bytes) AS bytes ${rows}`).get(position);
-      connection.own(`DELETE ${rows}`).run(position);
-      summary.journalBytes -= dropped?.bytes as number;
-    },
-  };
 }

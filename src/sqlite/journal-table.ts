@@ -1,0 +1,104 @@
+// The journal of a state in SQLite. The table is that of earlier releases, so the kind of a record
+// is only in its JSON.
+
+import { recordBytes } from '../typed/service/journal.ts';
+import { JournalTally, type RecordKind } from '../typed/service/journal-tally.ts';
+import type { JournalRecord, JournalTable } from '../typed/service/store.ts';
+import { type Connection, rowsOf } from './connection.ts';
+
+const kindOfRow = "json ->> 'kind'";
+
+export class SqliteJournal implements JournalTable {
+  readonly #connection: Connection;
+  readonly #summary: { journalBytes: number };
+  /** Counted when it is first needed. */
+  #tally: JournalTally | undefined;
+
+  constructor(connection: Connection, summary: { journalBytes: number }) {
+    this.#connection = connection;
+    this.#summary = summary;
+  }
+
+  get byteCount(): number {
+    return this.#summary.journalBytes;
+  }
+
+  get tally(): JournalTally {
+    // The node still asks for the agenda of a replica that has stopped.
+    if (this.#connection.failure !== undefined) return new JournalTally();
+    if (this.#tally !== undefined) return this.#tally;
+    const tally = new JournalTally();
+    // Failed records are counted one by one, and the others by their kind.
+    const sql = `SELECT kind, name, min(position) AS position, total(bytes) AS bytes
+      FROM (SELECT ${kindOfRow} AS kind, json ->> 'name' AS name, * FROM _kommander_journal)
+      GROUP BY kind, iif(kind = 'failed', position || ' ' || key, '') ORDER BY 3`;
+    for (const row of this.#connection.own(sql).all())
+      tally.count(row as object as JournalRecord, row.bytes as number);
+    this.#tally = tally;
+    return tally;
+  }
+
+  /** Called when records have come or gone with their keys. */
+  recount(): void {
+    const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
+    this.#summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;
+    this.#tally = undefined;
+  }
+
+  append(record: JournalRecord): void {
+    const bytes = recordBytes(record);
+    this.#connection
+      .own('INSERT INTO _kommander_journal VALUES (?, ?, ?, ?)')
+      .run(record.position, record.key, bytes, JSON.stringify(record));
+    this.#count(record, bytes, 1);
+  }
+
+  *after(position: number, kind?: RecordKind): Iterable<JournalRecord> {
+    const start = kind === undefined ? position : this.tally.startOf(position, kind);
+    if (start === undefined) return;
+    // A statement of its own lets iterations overlap.
+    const statement = this.#connection.raw.prepare(
+      `SELECT json FROM _kommander_journal WHERE position > ?${this.#only(kind)} ORDER BY position, key`,
+    );
+    for (const { json } of rowsOf(statement, start))
+      yield JSON.parse(json as string) as JournalRecord;
+  }
+
+  eventBytes(after: number, through: number): number {
+    const sql = `SELECT total(bytes) AS bytes FROM _kommander_journal WHERE position > ? AND position <= ?${this.#only('event')}`;
+    return this.#connection.own(sql).get(after, through)?.bytes as number;
+  }
+
+  dropThrough(position: number, kind?: RecordKind): void {
+    const connection = this.#connection;
+    const floor = kind === undefined ? 0 : this.tally.floors[kind];
+    const rows = `FROM _kommander_journal WHERE position > ? AND position <= ?${this.#only(kind)}`;
+    const dropped = connection
+      .own(
+        `SELECT ${kind ? `'${kind}'` : kindOfRow} AS kind, total(bytes) AS bytes ${rows} GROUP BY 1`,
+      )
+      .all(floor, position);
+    connection.own(`DELETE ${rows}`).run(floor, position);
+    for (const { kind: own, bytes } of dropped)
+      this.#count({ kind: own as RecordKind, name: '', position }, bytes as number, -1);
+    if (kind !== undefined) this.tally.floors[kind] = position;
+  }
+
+  delete(record: JournalRecord): void {
+    this.#connection
+      .own('DELETE FROM _kommander_journal WHERE position = ? AND key = ?')
+      .run(record.position, record.key);
+    this.#count(record, recordBytes(record), -1);
+  }
+
+  #count(...[record, bytes, sign]: Required<Parameters<JournalTally['count']>>): void {
+    this.#summary.journalBytes += sign * bytes;
+    this.#tally?.count(record, bytes, sign);
+  }
+
+  /** The condition for a kind. It is left out if there is no other, because it parses each row. */
+  #only(kind: RecordKind | undefined): string {
+    if (kind === undefined || this.tally.bytes[kind] === this.byteCount) return '';
+    return ` AND ${kindOfRow} = '${kind}'`;
+  }
+}
