@@ -57,7 +57,10 @@ export type {
   StateReport,
 } from './node/shared/api/diagnosis.ts';
 export type {
+  ConsumeOptions,
   ConsumerStatus,
+  Delivery,
+  FailedEvent,
   ServiceEvent,
   ServiceRefusal,
   SubscribeOptions,

@@ -409,7 +409,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   STATE_FULL: entry(
     true,
     false,
-    'The recipes of this partition have reached their limit of size or of leases. Nothing was changed; free some, or use another partition.',
+    'The recipes of this partition have reached their limit of size or of leases, or its journal is full of events for a consumer with `whenFull: "refuse"`. Nothing was changed; free some, use another partition, or let the consumer catch up.',
   ),
   NOT_OFFERED: entry(
     false,

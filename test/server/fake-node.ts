@@ -141,6 +141,10 @@ export function fakeService(partitionCount = 2): FakeService {
     subscribe: needsRealNode,
     consumers: needsRealNode,
     removeConsumer: needsRealNode,
+    consume: needsRealNode,
+    failedEvents: needsRealNode,
+    retryFailedEvent: needsRealNode,
+    removeFailedEvent: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     entries() {

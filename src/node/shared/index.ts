@@ -41,7 +41,7 @@ export type {
   ReplicaReport,
   StateReport,
 } from './api/diagnosis.ts';
-export type { EventMethods, SubscribeOptions } from './api/events.ts';
+export type { ConsumeOptions, EventMethods, SubscribeOptions } from './api/events.ts';
 export type { FeedEntry, FeedOptions, KeyMove } from './api/feed.ts';
 export type {
   ChangesById,
