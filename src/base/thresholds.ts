@@ -20,8 +20,11 @@ export const thresholds = {
   recentMs: 30_000,
   /** For how long the removal of a member is told. */
   removalMs: 600_000,
-  /** For how long a bug in `apply` is told. */
+  /** For how long a bug in `apply`, or a timer that has thrown, is told. */
   bugMs: 3_600_000,
+  /** A consumer is stuck when an event has waited so long, or this share of a journal is unread. */
+  consumerDelayMs: 300_000,
+  consumerFullness: 0.25,
 } as const;
 
 /** Shares of a limit of memory. */

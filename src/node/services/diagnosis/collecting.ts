@@ -5,13 +5,20 @@ import { nextTurn } from '../../../base/sleep.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { inquiryObstacle, otherMembers, readPeerClocks, tryInquire } from '../../peers/index.ts';
+import {
+  inquiryObstacle,
+  otherMembers,
+  peerHas,
+  readPeerClocks,
+  tryInquire,
+} from '../../peers/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
-import type { Facts, StoreReport } from './facts.ts';
+import type { Facts, ServiceReport, StoreReport } from './facts.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
+import { serviceReports, servicesTopic, watchServices } from './service-report.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
 import { storeReports, storesTopic } from './store-rules.ts';
 import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
@@ -28,18 +35,24 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
       stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
     return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
   };
+  const serviceFacts: ServiceReport[] = [];
   const askReport = async (peer: NodeId): Promise<void> => {
-    const [report, states, troubles = []] = await Promise.all([
+    const [report, states, troubles = [], ofServices = []] = await Promise.all([
       tryInquire(services.peers, peer, { topic: nodeTopic, request: undefined }),
       tryInquire(services.peers, peer, { topic: stateTopic, request: undefined }),
       tryInquire(services.peers, peer, { topic: storesTopic, request: undefined }),
+      peerHas(services.peers, peer, 'journals')
+        ? tryInquire(services.peers, peer, { topic: servicesTopic, request: undefined })
+        : undefined,
     ]);
     stores.set(peer, troubles);
+    for (const each of ofServices) serviceFacts.push(each);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
   const [versions] = await Promise.all([
     machineVersions(services, partitionId),
     readPeerClocks(services.peers),
+    watchServices(services),
     ...peers.map(askReport),
   ]);
   const ids = partitionId === undefined ? partitionIdsOf(services.cluster.map) : [partitionId];
@@ -76,6 +89,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     stores: stores.set(own.nodeId, storeReports(services)),
     stateSizes,
     versions,
+    services: [...serviceFacts, ...serviceReports(services)],
     ...machineFacts(services),
   };
 }
@@ -96,6 +110,7 @@ export function ownFacts(services: Services): Facts {
     absences: new Map(),
     partitions,
     stores,
+    services: serviceReports(services),
     ...machineFacts(services),
   };
 }

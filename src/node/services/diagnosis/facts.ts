@@ -6,6 +6,7 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import type { Troubles } from '../../../typed/service/answering.ts';
 import type {
   MachineVersions,
   NodeOverview,
@@ -28,6 +29,13 @@ export interface StoreReport {
   readonly failure: string | undefined;
 }
 
+/** What one replica of a service tells of its consumers and timers, as of an entry. */
+export interface ServiceReport extends Troubles {
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  readonly machine: string;
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly own: NodeReport;
@@ -45,6 +53,7 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
+  readonly services?: readonly ServiceReport[];
   readonly machines?: {
     readonly map: PartitionMap;
     /** The names of the asked node that have no partitions, and why its last attempt has failed. */

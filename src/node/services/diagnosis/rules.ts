@@ -14,6 +14,7 @@ import { hostFindings } from './host-rules.ts';
 import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
+import { serviceFindings } from './service-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { storeFindings } from './store-rules.ts';
 import { versionFindings } from './version-rules.ts';
@@ -50,6 +51,7 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
       ...storeFindings(facts),
       ...reports.flatMap(stuckFindings),
     ].map((finding) => withMachines(facts.machines?.map, finding)),
+    ...serviceFindings(facts),
     ...unplacedFindings(facts),
     ...versionFindings(facts),
     ...hostFindings(facts),

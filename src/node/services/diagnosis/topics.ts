@@ -27,6 +27,7 @@ import type {
 import type { Services } from '../state/context.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
+import { servicesTopic } from './service-report.ts';
 import { stateTopic, thousandths } from './state-report.ts';
 
 /** Partitions in one call: a few milliseconds of work. */
@@ -150,6 +151,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Services>[] = [
   nodeTopic,
   replicasTopic,
   stateTopic,
+  servicesTopic,
 ];
 
 export function replicaReports(

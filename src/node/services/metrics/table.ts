@@ -1,12 +1,14 @@
 // The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made
-// from it. The values of a label come from a closed list or are members of the cluster: never a key
-// or a text of the application, and a partition only in the one series of the largest states.
+// from it. The values of a label come from a closed list, or name members, machines or consumers:
+// never a key, and a partition only in the one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
 import type { CallCounts, DurationName, Finding, Metric, NodeReport } from '../../shared/index.ts';
 import { usesOf } from '../../shared/index.ts';
+import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Services } from '../state/context.ts';
+import { consumerSeries } from './consumer-series.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 
 /** What is gathered once for all rows. */
@@ -328,6 +330,33 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     description:
       'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, or returned what cannot be encoded, including those replayed at the start.',
     measure: ({ services }) => services.meters.applyBugs,
+  },
+  {
+    name: 'kommander.consumer.delay',
+    kind: 'gauge',
+    unit: 's',
+    description:
+      'Age of the oldest event that a consumer or hold has not read, in the replicas on this node.',
+    labels: ['machine', 'consumer'],
+    measure: ({ services, report }) =>
+      consumerSeries(services, (most, it) => Math.max(most, delayMsOf(it, report.wallMs) / 1_000)),
+  },
+  {
+    name: 'kommander.consumer.fullness',
+    kind: 'gauge',
+    unit: '{share}',
+    description:
+      'The largest share of a journal that a consumer or hold has not read. At 1, its events are dropped or commands are refused.',
+    labels: ['machine', 'consumer'],
+    measure: ({ services }) => consumerSeries(services, (most, it) => Math.max(most, it.fullness)),
+  },
+  {
+    name: 'kommander.consumer.failed_events',
+    kind: 'gauge',
+    unit: '{event}',
+    description: 'Events at which a consumer has failed for good, in the replicas on this node.',
+    labels: ['machine', 'consumer'],
+    measure: ({ services }) => consumerSeries(services, (sum, it) => sum + it.failedCount),
   },
   {
     name: 'kommander.timer.delay',

@@ -23,6 +23,7 @@ export const findingCauses = [
   'quorum-lost',
   'quorum-unreachable',
   'machine-not-placed',
+  'consumer-overtaken',
   // Causes of delays, then their consequences.
   'link-cut',
   'disk-slow',
@@ -33,6 +34,9 @@ export const findingCauses = [
   'range-change-stuck',
   'replica-lagging',
   // Problems that do not stop any write yet.
+  'consumer-stuck',
+  'events-failed',
+  'timer-failed',
   'version-held-back',
   'host-shared',
   'apply-bug',
