@@ -153,6 +153,10 @@ tests:
         values: 1x4 stale
       - series: kommander_findings{job="k", node_id="b", cause="digest-failed", severity="warning"}
         values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="consumer-stuck", severity="warning"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="b", cause="consumer-stuck", severity="warning"}
+        values: 1x4 stale
     promql_expr_test:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 3m
@@ -160,6 +164,7 @@ tests:
           - { labels: '{alertname="KommanderReplicasDiffer", severity="critical"}', value: 1 }
           - { labels: '{alertname="KommanderApplyBug", severity="warning"}', value: 1 }
           - { labels: '{alertname="KommanderDigestFailed", severity="warning"}', value: 1 }
+          - { labels: '{alertname="KommanderConsumerStuck", severity="warning"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 6m
         exp_samples: []

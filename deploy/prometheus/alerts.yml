@@ -67,6 +67,13 @@ groups:
         annotations:
           summary: The state of a partition cannot be compared, and perhaps not stored
           description: *explain
+      # kommander_consumer_fullness and kommander_consumer_delay_seconds name the consumer.
+      - alert: KommanderConsumerStuck
+        expr: max by (job, cause, severity) (kommander_findings{cause=~"consumer-stuck|consumer-overtaken"}) > 0
+        for: 30s
+        annotations:
+          summary: A consumer does not keep up with its events, or has lost some
+          description: *explain
       - alert: KommanderClockOff
         expr: max by (job, cause, severity, subject) (kommander_findings{cause="clock-off"}) > 0
         for: 2m
@@ -104,7 +111,8 @@ groups:
             severity!="info",
             cause!~"node-down|node-unreachable|link-cut|quorum-lost|quorum-unreachable|disk-full|disk-slow",
             cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
-            cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed"
+            cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed",
+            cause!~"consumer-stuck|consumer-overtaken"
           }) > 0
         for: 2m
         annotations:

@@ -3,7 +3,7 @@
 // between the node and the caller.
 
 import { correctedBeforeMs, stampMsFor } from '../base/log-time.ts';
-import type { Agenda } from '../ports/service-steps.ts';
+import type { Agenda, JournalStage } from '../ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import { outcomeCodec } from './commands/outcome.ts';
 import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
@@ -15,6 +15,8 @@ import { answerOf } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { passes } from './service/commands.ts';
+import { blockerOf, isCrowded } from './service/journal.ts';
+import { isUpgraded } from './service/marks.ts';
 import type {
   CallOf,
   ResultOf,
@@ -160,9 +162,14 @@ function stateMachineOf(
   };
 }
 
-function agendaOf({ versions, store: { header, timers, splitObstacle } }: Replica): Agenda {
-  const dueMs = timers.first()?.dueMs;
-  const { definition } = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
+function agendaOf(replica: Replica): Agenda {
+  const { versions, store } = replica;
+  const { header, timers, splitObstacle } = store;
+  const version = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
+  const { definition } = version;
+  const firstMs = timers.first()?.dueMs;
+  // Timers wait while commands are refused.
+  const dueMs = firstMs === undefined || blockerOf(store, version) ? undefined : firstMs;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
@@ -174,7 +181,13 @@ function agendaOf({ versions, store: { header, timers, splitObstacle } }: Replic
     isBuiltIn: versions.newest.definition.builtIn === true,
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
+    ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
   };
+}
+
+function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
+  if (isUpgraded(store.header.marks)) return 'upgraded';
+  return isUpgradeAsked || isCrowded(store, version) ? 'wanted' : 'earlier';
 }
 
 function isOnDemand({ all, newest }: Versions, version: number): boolean {

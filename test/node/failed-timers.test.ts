@@ -20,7 +20,7 @@ const sweeper = defineMachine({
   },
 });
 
-test('a timer that throws or is refused is logged, but not thousands of times', async () => {
+test('a timer that throws or is refused is logged, but not thousands of times, and one that throws is a finding', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: sweeper } });
   await cluster.openAll();
   const node = cluster.node('a');
@@ -35,6 +35,9 @@ test('a timer that throws or is refused is logged, but not thousands of times', 
     ),
     ['warn,timer-failed,sweep,0,Error: no customer', 'info,timer-refused,sweep,2,PAID'],
   );
+  const [finding] = (await cluster.drive(node.explain())).findings;
+  assert.equal(finding?.cause, 'timer-failed');
+  assert.match(finding.evidence.join(), /2 times, last sweep at index \d+: Error: no customer/);
   await cluster.drive(plan(Array.from({ length: 20 }, (_, at) => `order ${at}`)));
   await cluster.run(100);
   assert.equal(logged().length, timerLogLimits.textsMax);

@@ -1,29 +1,65 @@
 // The journal of a state in memory: a list in the order of positions.
 
 import { recordBytes } from '../service/journal.ts';
+import { JournalTally, type RecordKind } from '../service/journal-tally.ts';
 import type { JournalRecord, JournalTable } from '../service/store.ts';
 
 export class JournalList implements JournalTable {
   readonly records: JournalRecord[];
-  byteCount: number;
+  readonly tally: JournalTally = new JournalTally();
 
   constructor(records: JournalRecord[] = []) {
     this.records = records;
-    this.byteCount = bytesOf(records);
+    for (const record of records) this.tally.count(record, recordBytes(record));
+  }
+
+  get byteCount(): number {
+    const { event, refusal, failed } = this.tally.bytes;
+    return event + refusal + failed;
   }
 
   append(record: JournalRecord): void {
     this.records.push(record);
-    this.byteCount += recordBytes(record);
+    this.tally.count(record, recordBytes(record));
   }
 
-  *after(position: number): Iterable<JournalRecord> {
-    for (let at = this.#countThrough(position); at < this.records.length; at++)
-      yield this.records[at] as JournalRecord;
+  *after(position: number, kind?: RecordKind): Iterable<JournalRecord> {
+    const start = this.tally.startOf(position, kind);
+    if (start === undefined) return;
+    for (let at = this.#countThrough(start); at < this.records.length; at++) {
+      const record = this.records[at] as JournalRecord;
+      if (kind === undefined || record.kind === kind) yield record;
+    }
   }
 
-  dropThrough(position: number): void {
-    this.byteCount -= bytesOf(this.records.splice(0, this.#countThrough(position)));
+  eventBytes(after: number, through: number): number {
+    let bytes = 0;
+    for (let at = this.#countThrough(after), end = this.#countThrough(through); at < end; at++) {
+      const record = this.records[at] as JournalRecord;
+      if (record.kind === 'event') bytes += recordBytes(record);
+    }
+    return bytes;
+  }
+
+  dropThrough(position: number, kind?: RecordKind): void {
+    this.#drop(0, position, (record) => kind === undefined || record.kind === kind);
+    if (kind !== undefined) this.tally.floors[kind] = position;
+  }
+
+  delete({ position, key }: JournalRecord): void {
+    this.#drop(position - 1, position, (record) => record.key === key);
+  }
+
+  #drop(after: number, through: number, isDropped: (record: JournalRecord) => boolean): void {
+    const { records } = this;
+    const end = this.#countThrough(through);
+    let keptEnd = this.#countThrough(after);
+    for (let at = keptEnd; at < end; at++) {
+      const record = records[at] as JournalRecord;
+      if (isDropped(record)) this.tally.count(record, recordBytes(record), -1);
+      else records[keptEnd++] = record;
+    }
+    records.splice(keptEnd, end - keptEnd);
   }
 
   #countThrough(position: number): number {
@@ -35,8 +71,4 @@ export class JournalList implements JournalTable {
     }
     return low;
   }
-}
-
-function bytesOf(records: readonly JournalRecord[]): number {
-  return records.reduce((sum, record) => sum + recordBytes(record), 0);
 }

@@ -8,7 +8,10 @@ import { parsed } from '../commands/schema.ts';
 import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
+import { type Backlog, backlogsOf } from './backlogs.ts';
 import { consumersOf } from './consumers.ts';
+import { failedRecords } from './deliveries.ts';
+import type { FailedTimer } from './failed-timers.ts';
 import { type Call, decodeRequest, inputAt } from './formats.ts';
 import { pageOf } from './pages.ts';
 import { type Version, versionAt } from './versions.ts';
@@ -28,7 +31,20 @@ const ownQueries = new Map<string, OwnQuery>([
   ],
   ['_outcomes', ({ instance }, from) => outcomesFrom(instance.outcomes, Number(from))],
   ['_consumers', ({ store }) => consumersOf(store)],
+  ['_failed', ({ store }, input) => failedRecords(store, input)],
+  ['_troubles', troublesOf],
 ]);
+
+/** What a node watches in each replica of a service. */
+export interface Troubles {
+  readonly backlogs: readonly Backlog[];
+  readonly failedTimer: FailedTimer | undefined;
+}
+
+function troublesOf({ store, versions, failedTimers }: Replica): Troubles {
+  const version = versionAt(versions, store.header.version || versions.newest.number);
+  return { backlogs: backlogsOf(store, version), failedTimer: failedTimers.last };
+}
 
 /** Throws what the query throws, or that there is no such query. */
 export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {

@@ -14,7 +14,7 @@ import type { AnyDefinition, CommandEntry } from '../definition.ts';
 import type { Instance } from '../instance.ts';
 import { commandIn } from './calls.ts';
 import { copiedResult, failureAt, outcomeOf } from './commands.ts';
-import { applyConsumerStep, consumerCall } from './consumers.ts';
+import { applyConsumerStep, consumerCall, isEarlyStep, journalFull } from './consumers.ts';
 import { Context, type Occasion, Refused } from './context.ts';
 import { type FailedTimers, noteFailedTimer } from './failed-timers.ts';
 import {
@@ -26,8 +26,9 @@ import {
   encodeValue,
   inputAt,
 } from './formats.ts';
-import { addRecord } from './journal.ts';
+import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
+import { upgradeMarks } from './marks.ts';
 import type { ServiceStore, Timer } from './store.ts';
 import {
   editedVersion,
@@ -44,6 +45,8 @@ export interface Replica {
   readonly store: ServiceStore;
   readonly instance: Instance<object>;
   readonly failedTimers: FailedTimers;
+  /** A consumer has asked for what only an upgraded journal has. It tells the leader, not the state. */
+  isUpgradeAsked?: true;
 }
 
 /** The timers that one entry fires. Other writes get their turn before the next such entry. */
@@ -82,6 +85,8 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
     });
   const { store } = replica;
   const occasion = { version, entry, ordinal: 0, key: '', timeMs: advance(store, entry) };
+  const blocker = blockerOf(store, version);
+  if (blocker !== undefined) return journalFull(blocker);
   const context = new Context(occasion);
   const { onError, resultCodec } = definition;
   const apply: typeof definition.apply = (state, command, place) => {
@@ -99,8 +104,10 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
 function applyCall(replica: Replica, version: Version, call: Call, entry: CommittedEntry): unknown {
   const { name, firstVersion, lastVersion } = call;
   if (name === consumerCall) {
-    advance(replica.store, entry);
-    return applyConsumerStep(replica.store, version, call.inputs[0]);
+    const { store } = replica;
+    advance(store, entry);
+    if (isEarlyStep(store, call.inputs[0])) replica.isUpgradeAsked = true;
+    return applyConsumerStep({ store, version, entry }, call.inputs[0]);
   }
   const isMeant = firstVersion <= version.number && version.number <= lastVersion;
   if (isMeant && name === '') {
@@ -116,6 +123,8 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
   const command = version.commands.get(name);
   if (command === undefined) throw editedVersion(version, name);
   const timeMs = advance(replica.store, entry);
+  const blocker = blockerOf(replica.store, version);
+  if (blocker !== undefined) return journalFull(blocker);
   // The key may be that of a later version.
   const key = command.options?.key === undefined ? '' : call.key;
   return runCommand(replica, { version, entry, ordinal: 0, key, timeMs }, call);
@@ -126,13 +135,14 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
   const step = decode(serviceStepCodec, entry.data);
   if (step.kind !== 'fire') {
     const { header } = store;
+    const isBegin = step.kind !== 'switch';
     if (step.version === 1 && versions.oldest.isPlain) throw otherKind('with');
     // A plain version needs no step to begin. The leader had none, and has seen no command.
-    if (step.kind === 'begin' && header.version === 1 && versions.oldest.isPlain)
-      header.version = 0;
+    if (isBegin && header.version === 1 && versions.oldest.isPlain) header.version = 0;
     // A step may be repeated.
-    if (step.kind === 'begin' ? header.version === 0 : step.version > header.version)
+    if (isBegin ? header.version === 0 : step.version > header.version)
       switchTo(replica, step.version, entry);
+    if (step.kind === 'journal') upgradeMarks(store.header.marks);
     return;
   }
   if (store.timers.first() === undefined) return;
@@ -140,7 +150,7 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
   const timeMs = advance(store, entry);
   for (let ordinal = 0; ordinal < firedCountMax; ordinal++) {
     const timer = store.timers.first();
-    if (timer === undefined || timer.dueMs > timeMs) return;
+    if (timer === undefined || timer.dueMs > timeMs || blockerOf(store, version)) return;
     const { key, id } = timer;
     store.timers.delete(key, id);
     runCommand(replica, { version, entry, ordinal, key, timeMs }, timer);

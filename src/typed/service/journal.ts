@@ -4,7 +4,14 @@
 import { createHash } from 'node:crypto';
 import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
-import { forgetLeaps, type Marks, nextPosition, noteDropped } from './marks.ts';
+import {
+  type Consumer,
+  forgetLeaps,
+  type Marks,
+  nextPosition,
+  noteDropped,
+  type ReadKind,
+} from './marks.ts';
 import { startOf } from './pages.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
@@ -14,6 +21,8 @@ const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216
 /** Looking at the oldest record for every new one would cost a database a query each time. */
 const trimPauseMs = 1_000;
 
+const readKinds = ['event', 'refusal'] as const;
+
 /** What a record counts towards the bounds. */
 export function recordBytes({ key, name, data }: JournalRecord): number {
   return 64 + key.length + name.length + data.length;
@@ -22,14 +31,15 @@ export function recordBytes({ key, name, data }: JournalRecord): number {
 export function addRecord(
   store: ServiceStore,
   { version, entry }: { readonly version: Version; readonly entry: CommandEntry },
-  { key, kind, name, data }: Omit<JournalRecord, 'position' | 'timeMs'>,
+  { key, kind, name, data, again }: Omit<JournalRecord, 'position' | 'timeMs'>,
 ): void {
   const { marks, timeMs } = store.header;
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
   trimJournal(store, version);
   const position = nextPosition(marks, entry.index);
-  store.journal.append({ position, key, timeMs, kind, name, data });
+  const record = { position, key, timeMs, kind, name, data };
+  store.journal.append(again === undefined ? record : { ...record, again });
 }
 
 function originOf({ partitionId, index, timestamp }: CommandEntry): number {
@@ -38,46 +48,107 @@ function originOf({ partitionId, index, timestamp }: CommandEntry): number {
 }
 
 /** Drops the oldest records, as far as the bounds and the consumers allow or demand. */
-export function trimJournal({ header, journal }: ServiceStore, { definition }: Version): void {
-  const { marks, timeMs } = header;
-  const { keptMs, keptBytes, bytesMax } = boundsOf(definition.journal);
-  let { byteCount } = journal;
+export function trimJournal(store: ServiceStore, version: Version): void {
+  const { marks } = store.header;
+  const { trimAtMs } = marks;
+  const bounds = boundsOf(version);
+  if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
+  else
+    for (const kind of readKinds)
+      trimAtMs[kind] = trim(store, bounds, { trimAtMs: trimAtMs[kind], kind });
+}
+
+/** Trims one kind, or both before the journal is upgraded. @returns the next `trimAtMs` */
+function trim(
+  { header: { marks, timeMs }, journal }: ServiceStore,
+  { keptMs, keptBytes, bytesMax }: Required<JournalBounds>,
+  { trimAtMs, kind }: { readonly trimAtMs: number; readonly kind?: ReadKind },
+): number {
+  let byteCount = kind === undefined ? journal.byteCount : journal.tally.bytes[kind];
   const isFull = byteCount > bytesMax;
-  if (!isFull && (byteCount <= keptBytes || timeMs < marks.trimAtMs)) return;
-  marks.trimAtMs = timeMs + Math.min(keptMs, trimPauseMs);
+  if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
   const roomBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
   const heldAfter = heldPosition(marks);
-  const last = { event: 0, refusal: 0 };
+  const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
+  const last = { event: 0, refusal: 0, failed: 0 };
   let through = 0;
-  for (const record of journal.after(0)) {
+  for (const record of journal.after(0, kind)) {
     const isWanted =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
     if (isWanted && byteCount <= roomBytes && record.position > through) break;
+    if (record.position > guardedAfter) break;
     through = record.position;
     last[record.kind] = through;
     byteCount -= recordBytes(record);
   }
-  if (through === 0) return;
-  journal.dropThrough(through);
-  noteDropped(marks.droppedEvents, allHashes, last.event);
-  noteDropped(marks.droppedRefusals, allHashes, last.refusal);
-  forgetLeaps(marks, last.event);
+  if (through > 0) {
+    journal.dropThrough(through, kind);
+    noteDropped(marks.droppedEvents, allHashes, last.event);
+    noteDropped(marks.droppedRefusals, allHashes, last.refusal);
+    forgetLeaps(marks, last.event);
+  }
+  return timeMs + Math.min(keptMs, trimPauseMs);
 }
 
-function boundsOf(given: JournalBounds = {}): Required<JournalBounds> {
-  const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = given;
-  const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = given;
+export function boundsOf({ definition: { journal = {} } }: Version): Required<JournalBounds> {
+  const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = journal;
+  const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = journal;
   return { keptMs, keptBytes, bytesMax };
 }
 
-/** The records above this position are held. A consumer that has lost events holds none. */
+/** The records above this position are held. */
 function heldPosition(marks: Marks): number {
-  let lowest = Number.POSITIVE_INFINITY;
-  for (const { positions } of marks.consumers)
-    for (const { value, ...range } of piecesOf(positions)) {
-      if (value === 0) continue;
-      const start = startOf(marks, { range, positions, from: 'first', refusals: false });
-      if (typeof start !== 'string') lowest = Math.min(lowest, start.lowest);
-    }
-  return lowest;
+  return Math.min(...marks.consumers.map((it) => lowestOf(marks, it, 'event').lowest));
+}
+
+/** A consumer holds the records above `lowest`, but none for hashes in which it has lost some. */
+export function lowestOf(
+  marks: Marks,
+  { positions }: Consumer,
+  kind: ReadKind,
+): { readonly lowest: number; readonly isOvertaken: boolean } {
+  let [lowest, isOvertaken] = [Number.POSITIVE_INFINITY, false];
+  for (const { value, ...range } of piecesOf(positions)) {
+    if (value === 0) continue;
+    const start = startOf(marks, { range, positions, from: 'first', refusals: kind === 'refusal' });
+    if (typeof start === 'string') isOvertaken = true;
+    else lowest = Math.min(lowest, start.lowest);
+  }
+  return { lowest, isOvertaken };
+}
+
+/** For the sake of this consumer, no record of the kind above this position is dropped. */
+function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
+  if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
+  return lowestOf(marks, consumer, kind).lowest;
+}
+
+/** Whether the records that a consumer guards fill the journal. */
+export function isBlocking(store: ServiceStore, version: Version, consumer: Consumer): boolean {
+  const { header, journal } = store;
+  for (const kind of consumer.guarded ?? []) {
+    if (journal.tally.bytes[kind] <= boundsOf(version).bytesMax) continue;
+    const [oldest] = journal.after(0, kind);
+    if (oldest && oldest.position > guardedPosition(header.marks, consumer, kind)) return true;
+  }
+  return false;
+}
+
+/**
+ * The consumer for whose sake no command may run. A command in memory cannot be undone, so it is
+ * refused before it has shown whether it emits anything.
+ */
+export function blockerOf(store: ServiceStore, version: Version): Consumer | undefined {
+  for (const consumer of store.header.marks.consumers)
+    if (consumer.guarded !== undefined && isBlocking(store, version, consumer)) return consumer;
+  return undefined;
+}
+
+/**
+ * Whether refusals take so much room that a journal of an earlier release should be upgraded. That
+ * ends the way back to such a release, and so is not done without need.
+ */
+export function isCrowded({ journal }: ServiceStore, version: Version): boolean {
+  const crowdingBytes = boundsOf(version).bytesMax / 16;
+  return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
 }

@@ -20,16 +20,42 @@ import type { LogIndex } from '../../raft/types.ts';
 /** The position before the first record. In spans, 0 stands for no position. */
 export const firstPosition = 1;
 
-/** No record and no cursor of these hashes has a position between the two. */
-export interface Leap extends SpanRange {
+/** The positions of some hashes, above `after` and up to `through`. */
+export interface Stretch extends SpanRange {
   readonly after: number;
   readonly through: number;
 }
+
+/** No record and no cursor of these hashes has a position between the two. */
+export type Leap = Stretch;
+
+/** The kinds of records that subscribers read, and that the bounds of the journal drop. */
+export type ReadKind = 'event' | 'refusal';
 
 /** The right of one subscription to deliver a partition's records to a consumer. */
 export interface Claim {
   readonly runner: string;
   readonly untilMs: number;
+  /** The records that a runner with attempts may be delivering. */
+  readonly taken?: readonly Stretch[];
+}
+
+/** The attempts that have failed at the next record of a hash, which waits until `dueMs`. */
+export interface FailedDelivery {
+  readonly hash: number;
+  readonly position: number;
+  readonly count: number;
+  readonly dueMs: number;
+}
+
+/** Records that were taken under `count` claims that have run out. */
+export interface LostDelivery extends Stretch {
+  readonly count: number;
+}
+
+export interface Deliveries {
+  readonly failures: readonly FailedDelivery[];
+  readonly losses: readonly LostDelivery[];
 }
 
 export interface Consumer {
@@ -40,13 +66,19 @@ export interface Consumer {
   readonly positions: Spans;
   /** Several only after a merge. */
   claims: Claim[];
+  /** Commands are refused before a record of these kinds is dropped unread. */
+  guarded?: readonly ReadKind[];
+  deliveries?: Deliveries;
 }
 
 export interface Marks {
   /** No record has a higher position, and every later one has. */
   lastPosition: number;
-  /** The journal is not trimmed before this time, unless it is full. */
-  trimAtMs: number;
+  /**
+   * The journal is not trimmed before this time, unless it is full. An upgraded journal has one for
+   * each kind, and so earlier releases refuse its marks instead of trimming it in their way.
+   */
+  trimAtMs: number | Record<ReadKind, number>;
   /** A random number that tells histories apart; 0 before the first record. */
   readonly origins: Spans;
   /** The position of the last event that was dropped; 0 for hashes that a split has taken. */
@@ -76,6 +108,16 @@ export function firstMarks(): Marks {
     leaps: [],
     consumers: [],
   };
+}
+
+/** Whether each kind of record has bounds of its own, and consumers may have attempts. */
+export function isUpgraded({ trimAtMs }: Marks): boolean {
+  return typeof trimAtMs !== 'number';
+}
+
+export function upgradeMarks(marks: Marks): void {
+  const { trimAtMs } = marks;
+  if (typeof trimAtMs === 'number') marks.trimAtMs = { event: trimAtMs, refusal: trimAtMs };
 }
 
 /** The position for a record of the entry at `index`. */
@@ -145,21 +187,32 @@ export function splitMarks(
   };
   return {
     lastPosition: marks.lastPosition,
-    trimAtMs: marks.trimAtMs,
+    trimAtMs: typeof marks.trimAtMs === 'number' ? marks.trimAtMs : { ...marks.trimAtMs },
     origins: only(marks.origins, allHashes),
     droppedEvents: cut(marks.droppedEvents),
     droppedRefusals: cut(marks.droppedRefusals),
     leaps: marks.leaps.flatMap((leap) => kept.flatMap((each) => leapWithin(leap, each))),
-    consumers: marks.consumers.map(({ name, isHold, positions, claims }) => ({
+    consumers: marks.consumers.map(({ name, isHold, positions, claims, guarded, deliveries }) => ({
       name,
       isHold,
       positions: cut(positions),
       claims: claims.map((claim) => ({ ...claim })),
+      ...(guarded && { guarded }),
+      ...(deliveries && { deliveries: deliveriesWithin(deliveries, kept) }),
     })),
   };
 }
 
-export function leapWithin(leap: Leap, range: SpanRange): Leap[] {
+function deliveriesWithin({ failures, losses }: Deliveries, ranges: SpanRange[]): Deliveries {
+  return {
+    failures: failures.filter(({ hash }) =>
+      ranges.some((it) => it.fromHash <= hash && hash < it.endHash),
+    ),
+    losses: losses.flatMap((loss) => ranges.flatMap((range) => leapWithin(loss, range))),
+  };
+}
+
+export function leapWithin<Part extends Stretch>(leap: Part, range: SpanRange): Part[] {
   const fromHash = Math.max(leap.fromHash, range.fromHash);
   const endHash = Math.min(leap.endHash, range.endHash);
   return fromHash < endHash ? [{ ...leap, fromHash, endHash }] : [];
@@ -173,6 +226,7 @@ export function mergedMarks(
 ): Marks {
   const marks = splitMarks(target, { range, isRest: true });
   const other = splitMarks(source, { range, isRest: false });
+  if (isUpgraded(other)) upgradeMarks(marks);
   const highest = Math.max(marks.lastPosition, other.lastPosition);
   // A side that has had no record since a restore has yet to leap over the lost positions.
   const through = sourceIndex - highest >= gapLengthMin ? sourceIndex : highest;
@@ -188,6 +242,13 @@ export function mergedMarks(
     else {
       overlay(own.positions, range, consumer.positions);
       own.claims = joinedClaims([...own.claims, ...consumer.claims]);
+      if (consumer.guarded?.length && !own.guarded?.length) own.guarded = consumer.guarded;
+      if (consumer.deliveries === undefined) continue;
+      const { failures = [], losses = [] } = own.deliveries ?? {};
+      own.deliveries = {
+        failures: [...failures, ...consumer.deliveries.failures],
+        losses: [...losses, ...consumer.deliveries.losses],
+      };
     }
   }
   return marks;
@@ -211,19 +272,45 @@ export function addConsumer({ consumers }: Marks, consumer: Consumer): void {
 export function isMarks(value: unknown): value is Marks {
   const marks = (value ?? {}) as Marks;
   const isClaim = (claim?: Claim): boolean =>
-    typeof claim?.runner === 'string' && isWhole(claim.untilMs);
+    typeof claim?.runner === 'string' &&
+    isWhole(claim.untilMs) &&
+    isListOf(claim.taken ?? [], isStretch);
   const isConsumer = (consumer?: Consumer): boolean =>
     typeof consumer?.name === 'string' &&
     isSpans(consumer.positions) &&
-    isListOf(consumer.claims, isClaim);
+    isListOf(consumer.claims, isClaim) &&
+    isListOf(consumer.guarded ?? [], isReadKind) &&
+    (consumer.deliveries === undefined || isDeliveries(consumer.deliveries));
+  const { trimAtMs } = marks;
+  const trimTimes =
+    typeof trimAtMs === 'number' ? [trimAtMs] : [trimAtMs?.event, trimAtMs?.refusal];
   return (
-    [marks.lastPosition, marks.trimAtMs].every(isWhole) &&
+    [marks.lastPosition, ...trimTimes].every(isWhole) &&
     [marks.origins, marks.droppedEvents, marks.droppedRefusals].every(isSpans) &&
-    isListOf(marks.leaps, (leap) => isRange(leap) && [leap.after, leap.through].every(isWhole)) &&
+    isListOf(marks.leaps, isStretch) &&
     isListOf(marks.consumers, isConsumer)
   );
 }
 
-function isListOf<Item>(list: readonly Item[], isItem: (item: Item) => boolean): boolean {
+function isDeliveries(deliveries: Deliveries): boolean {
+  const isFailure = (failure?: FailedDelivery): boolean =>
+    [failure?.position, failure?.count, failure?.dueMs].every(isWhole) &&
+    isWhole(failure?.hash) &&
+    failure.hash < allHashes.endHash;
+  return (
+    isListOf(deliveries?.failures, isFailure) &&
+    isListOf(deliveries.losses, (loss) => isStretch(loss) && isWhole(loss.count))
+  );
+}
+
+export function isStretch(stretch: Stretch): boolean {
+  return isRange(stretch) && [stretch.after, stretch.through].every(isWhole);
+}
+
+export function isReadKind(kind: unknown): boolean {
+  return kind === 'event' || kind === 'refusal';
+}
+
+export function isListOf<Item>(list: readonly Item[], isItem: (item: Item) => boolean): boolean {
   return Array.isArray(list) && Array.from<Item>(list).every(isItem);
 }

@@ -14,6 +14,7 @@ import {
 import {
   type Claim,
   consumerIn,
+  type Deliveries,
   firstPosition,
   type Leap,
   leapWithin,
@@ -43,6 +44,8 @@ export interface PageRequest extends Place {
   readonly origins: Spans;
   /** Reads from this consumer's positions instead. */
   readonly consumer: string | undefined;
+  /** Where a consumer's reading goes on if that is further; it may be beyond the last position. */
+  readonly ahead?: Spans;
   /** Asks for no records. */
   readonly isProbe: boolean;
 }
@@ -58,6 +61,7 @@ export interface Page {
   readonly isLast: boolean;
   /** Undefined unless the consumer has a position for the whole range, and is no hold. */
   readonly claims: readonly Claim[] | undefined;
+  readonly deliveries?: Deliveries | undefined;
   readonly timeMs: number;
 }
 
@@ -68,7 +72,11 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   const { marks, timeMs } = header;
   const named = request.consumer === undefined ? undefined : consumerIn(marks, request.consumer);
   const consumer = named?.isHold === false ? named : undefined;
-  const positions = consumer?.positions ?? request.positions;
+  const positions = only(consumer?.positions ?? request.positions, range);
+  if (request.ahead !== undefined)
+    overlay(positions, range, request.ahead, (at, to) => {
+      return at && Math.max(at, Math.min(to, marks.lastPosition));
+    });
   const isForeign = piecesOf(request.origins, range).some(
     (piece) =>
       piece.value > 0 && piecesOf(marks.origins, piece).some(({ value }) => value !== piece.value),
@@ -82,7 +90,8 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     isLast = !isFull || record.position === through;
     if (!isLast) break;
     [through, count] = [record.position, count + 1];
-    if (record.kind === 'refusal' && !refusals) continue;
+    if (record.kind === 'failed' || (record.kind === 'refusal' && !refusals)) continue;
+    if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
     records.push(record);
     length += record.key.length + record.data.length;
   }
@@ -95,6 +104,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     through: isLast ? marks.lastPosition : through,
     isLast,
     claims: isKnown ? consumer?.claims : undefined,
+    deliveries: consumer?.deliveries,
     timeMs,
   };
 }
@@ -132,6 +142,7 @@ export function isPlace(value: unknown): value is Place {
 }
 
 function checkedRequest(given: unknown): PageRequest {
-  if (isPlace(given) && isSpans((given as PageRequest).origins)) return given as PageRequest;
+  const { origins, ahead = origins } = Object(given) as PageRequest;
+  if (isPlace(given) && isSpans(origins) && isSpans(ahead)) return given as PageRequest;
   throw new TypeError('the request for a page of events is not valid');
 }

@@ -6,6 +6,7 @@ import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts'
 import type { CommandContext, QueryContext } from '../commands/operations.ts';
 import type { Instance } from '../instance.ts';
 import type { Header } from './header.ts';
+import type { JournalTally, RecordKind } from './journal-tally.ts';
 import type { Version, Versions } from './versions.ts';
 
 export interface Timer {
@@ -28,28 +29,35 @@ export interface TimerTable {
   all(): Iterable<Timer>;
 }
 
-/** An event or a refusal. */
+/** An event, a refusal, or one of them that has failed for good. */
 export interface JournalRecord {
   /** Grows from one record of a key to the next, whichever partition has the key. */
   readonly position: number;
   readonly key: string;
   readonly timeMs: number;
-  readonly kind: 'event' | 'refusal';
-  /** The name of the event, or of the refused command. */
+  readonly kind: RecordKind;
+  /** The name of the event, of the refused command, or of the consumer that has failed. */
   readonly name: string;
   /** By `encodeValue`. */
   readonly data: string;
+  /** Present in the copy that a retry gives to one consumer, with the facts of the original. */
+  readonly again?: { readonly consumer: string; readonly id: string; readonly timeMs: number };
 }
 
 /** Ordered by position. After a merge, records of different keys may have the same position. */
 export interface JournalTable {
   /** The sum of `recordBytes` of all records. */
   readonly byteCount: number;
+  readonly tally: JournalTally;
   /** The record's position is above all others. */
   append(record: JournalRecord): void;
   /** The records above a position. The table does not change before the iteration has ended. */
-  after(position: number): Iterable<JournalRecord>;
-  dropThrough(position: number): void;
+  after(position: number, kind?: RecordKind): Iterable<JournalRecord>;
+  /** The sum of `recordBytes` of the events above one position, up to another. */
+  eventBytes(after: number, through: number): number;
+  /** Drops the records of a kind, or all in a journal that has none of the kind `failed`. */
+  dropThrough(position: number, kind?: 'event' | 'refusal'): void;
+  delete(record: JournalRecord): void;
 }
 
 /** The methods of a state machine that concern its store as a whole. */

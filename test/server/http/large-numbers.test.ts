@@ -34,7 +34,7 @@ test('the server refuses a job or an entry of a map whose number it would change
     ['recipes', call(`"kind":"queue.push","value":${id}`)],
     ['recipes', call(`"kind":"queue.addAll","jobs":[{"json":"[${id}]"}]`)],
     ['recipes', call(`"kind":"map.set","key":"k","value":${id}`)],
-    ['kv/batch', `[${call(`"kind":"queue.push","value":${id}`)}]`],
+    ['kv', `[${call(`"kind":"queue.push","value":${id}`)}]`],
   ] as const;
   for (const [path, body] of bodies) {
     const { message } = await assertError(await post(path, body), 400, 'INVALID_ARGUMENT');

@@ -1,6 +1,6 @@
 // Subscriptions to a service whose events count 1, 2, 3, … for each key. Subscribers keep their
 // cursors outside the cluster, are slow, give up and go on at other nodes, and every node runs the
-// same named consumer.
+// same two named consumers.
 
 import { isKommanderError } from '../../../src/base/errors.ts';
 import {
@@ -13,6 +13,7 @@ import {
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { clearFailed, type Hooks, hookCounters, runHooks, unsettledOf } from './support/hooks.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { answerOf } from './support/play.ts';
 import { serviceParts } from './support/service-model.ts';
@@ -24,6 +25,7 @@ const counters = {
   overtaken: 'subscribers whose records were dropped',
   consumed: 'events that the named consumer got',
   repeated: 'events that it got again',
+  ...hookCounters,
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -105,6 +107,7 @@ interface World {
   /** The highest count of each key that the named consumer has had. */
   readonly consumed: Map<string, number>;
   isConsumerGone: boolean;
+  readonly hooks: Hooks;
 }
 
 const keyCount = 12;
@@ -125,7 +128,17 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     const isInSqlite = run.random.below(3) === 0;
     if (isInSqlite) run.count('sqlite');
     const service = countsOf<object>(isInSqlite ? inSqlite : inMemory, journal);
-    const world: World = { run, service, journal, consumed: new Map(), isConsumerGone: false };
+    const whenFull = oneOf(run.random, ['drop', 'refuse'] as const);
+    const mayDrop = journal.bytesMax < roomy;
+    const hooks = { run, service, whenFull, keys: new Map(), mayDrop, isGone: false };
+    const world: World = {
+      run,
+      service,
+      journal,
+      consumed: new Map(),
+      isConsumerGone: false,
+      hooks,
+    };
     const subscribers = [
       subscriberOf('first'),
       subscriberOf({ query: 'all' }),
@@ -135,7 +148,10 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     let serial = 0;
     return {
       ...serviceParts(() => service),
-      actor: (process) => consume(world, process, process.over),
+      async actor(process) {
+        const { over } = process;
+        await Promise.all([consume(world, process, over), runHooks(hooks, process, over)]);
+      },
       async client(client) {
         const { random } = client;
         if (random.below(12) === 0) {
@@ -144,6 +160,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           await client.call((process) => follow(world, process, subscriber, pace));
           return;
         }
+        if (random.below(40) === 0)
+          return void (await client.call(({ node }) => clearFailed(hooks, node)));
         const input = { key: run.key(random.below(keyCount)), serial: ++serial };
         const name = oneOf(random, ['add', 'add', 'add', 'later', 'deny'] as const);
         const answer = await client.call(({ node }) => node.service(service)[name](input));
@@ -255,14 +273,20 @@ async function checkEnd(
   processes: readonly ModelProcess[],
   subscribers: readonly Subscriber[],
 ): Promise<void> {
-  const { run, service, consumed } = world;
+  const { run, service, consumed, hooks } = world;
   let behind: string[] = [];
   for (const endMs = run.nowMs() + patienceMs; run.nowMs() < endMs; ) {
     const process = oneOf(run.random, processes);
     await within(process, async () => {
       const pace = { forMs: 1_000, pauseMs: 0 };
       const following = subscribers.map((each) => follow(world, process, each, pace));
-      await Promise.all([...following, consume(world, process, process.sleep(pace.forMs))]);
+      const end = process.sleep(pace.forMs);
+      await Promise.all([
+        ...following,
+        consume(world, process, end),
+        runHooks(hooks, process, end),
+      ]);
+      await answerOf(() => clearFailed(hooks, process.node));
     });
     // The waits of the subscriptions may still fill the queue of calls to other nodes.
     const answer = await within(process, () => answerOf(() => process.node.service(service).all()));
@@ -274,6 +298,8 @@ async function checkEnd(
         ...subscribers.map(({ counts }) => counts),
         ...(isExcused(key) ? [] : [consumed]),
       ];
+      const unsettled = unsettledOf(hooks, key, count);
+      if (unsettled !== undefined) return `${key}: ${unsettled} is neither handled nor failed`;
       const had = all.map((counts) => counts.get(key));
       return had.every((each) => each === count) ? [] : `${key} has ${count}, they ${had.join()}`;
     });

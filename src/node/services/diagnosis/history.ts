@@ -11,6 +11,7 @@ import { hasReplica, isRestoring } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited, Delay } from '../state/diagnosis.ts';
+import { watchServices } from './service-report.ts';
 
 const syncSamplesMax = 15;
 
@@ -34,6 +35,7 @@ export function tickHistory(services: Services, latenessMs: number): void {
     return;
   noteDelays(services);
   noteChanges(services);
+  void watchServices(services);
 }
 
 /** A replica may fall asleep while its state machine still works. */

@@ -90,6 +90,37 @@ export class Journals {
     });
   }
 
+  /**
+   * Writes a runner's progress to all partitions that have hashes of `range`. After an abort it
+   * still makes one attempt, so that no claim is left behind.
+   */
+  async report(range: SpanRange, step: ConsumerStep): Promise<void> {
+    try {
+      await this.forEach(range, (part) => this.write(part, step));
+    } catch (error) {
+      if (!isKommanderError(error, 'ABORTED')) throw error;
+      await this.reportOnce(range, step);
+    }
+  }
+
+  /** As `report`, for a runner that ends. Without success, its items come again. */
+  async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
+    const last = new Journals(this.access, { timeoutMs: this.access.owner.timing.attemptMs });
+    try {
+      await last.forEach(range, (part) => last.write(part, step));
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+    }
+  }
+
+  /** @throws ABORTED */
+  pause(delayMs: number): Promise<void> {
+    const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: this.#limits.signal };
+    return waited<void>(limits, (wait) => {
+      this.access.owner.timing.clock.setTimer(delayMs, () => wait.succeed());
+    });
+  }
+
   noteIndex(partitionId: PartitionId, index: LogIndex): void {
     this.#knownIndexes.set(partitionId, Math.max(index, this.#knownIndexes.get(partitionId) ?? 0));
   }
@@ -122,9 +153,7 @@ export class Journals {
         if (!mayPass || signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs)
           throw error;
       }
-      await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
-        clock.setTimer(retryPauseMs, () => wait.succeed());
-      });
+      await this.pause(retryPauseMs);
     }
   }
 }

@@ -3,22 +3,32 @@
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
 import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
-import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
+import type {
+  ConsumeOptions,
+  EventMethods,
+  SubscribeOptions,
+  WaitOptions,
+} from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-handles.ts';
 import type { Owner } from '../routing/typed-handles.ts';
+import { consume, type Work } from './consuming.ts';
+import { listFailed, settleFailed } from './failed-events.ts';
 import { Journals } from './journals.ts';
-import { subscriptionSettings } from './subscribe-options.ts';
+import { consumeSettings, subscriptionSettings } from './subscribe-options.ts';
 import { itemsOf } from './subscription.ts';
 
 /** @param ownerOf is not called before the node is complete */
 export function eventMethods(ownerOf: () => Owner): EventMethods {
   let subscriptionCount = 0;
-  async function* subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
+  const newRunner = (): string => {
     const owner = ownerOf();
-    const access = accessTo(owner, machine);
-    const runner = `${owner.node.nodeId} ${owner.timeMs()} ${++subscriptionCount}`;
+    return `${owner.node.nodeId} ${owner.timeMs()} ${++subscriptionCount}`;
+  };
+  async function* subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
+    const access = accessTo(ownerOf(), machine);
+    const runner = newRunner();
     yield* itemsOf(access, await subscriptionSettings(access.versions, options), runner);
   }
   function journalsOf(machine: unknown, options: WaitOptions | undefined): Journals {
@@ -27,8 +37,31 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     if (!(timeoutMs >= 1)) throw badArgument('timeoutMs', timeoutMs);
     return new Journals(accessTo(owner, machine), { timeoutMs, ...(signal && { signal }) });
   }
+  function settling(isRetried: boolean): EventMethods['retryFailedEvent'] {
+    return async (machine, consumer, id, options) => {
+      if (!isName(consumer)) throw badArgument('consumer', consumer);
+      if (typeof id !== 'string') throw badArgument('id', id);
+      return await settleFailed(journalsOf(machine, options), { consumer, id, isRetried });
+    };
+  }
   return {
     subscribe: subscribe as EventMethods['subscribe'],
+    async consume(machine, given, options) {
+      const access = accessTo(ownerOf(), machine);
+      if (typeof given !== 'function') throw badArgument('handler', given);
+      const handler = given as Work['handler'];
+      const settings = await consumeSettings(access.versions, options as ConsumeOptions);
+      await consume({ ...settings, access, handler, newRunner });
+    },
+    async failedEvents(machine, consumer, options) {
+      if (!isName(consumer)) throw badArgument('consumer', consumer);
+      const journals = journalsOf(machine, options);
+      const { limit = 100 } = options ?? {};
+      if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw badArgument('limit', limit);
+      return (await listFailed(journals, { consumer, limit })) as never;
+    },
+    retryFailedEvent: settling(true),
+    removeFailedEvent: settling(false),
     async consumers(machine, options) {
       const journals = journalsOf(machine, options);
       const parts = new Map<MachineRange, ConsumerProgress[]>();

@@ -7,10 +7,11 @@ import { isObject } from '../../../base/plain-object.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
 import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
 import { leaseMsMax } from '../../../typed/service/consumers.ts';
+import { deliveryLimits } from '../../../typed/service/deliveries.ts';
 import type { Call } from '../../../typed/service/formats.ts';
 import { type Beginning, beginnings } from '../../../typed/service/pages.ts';
 import type { Versions } from '../../../typed/service/versions.ts';
-import type { SubscribeOptions } from '../../shared/index.ts';
+import type { ConsumeOptions, SubscribeOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { type Cursor, emptyCursor, parseCursor } from './cursor.ts';
 
@@ -26,7 +27,21 @@ export interface SubscriptionSettings {
   readonly consumer: string | undefined;
   readonly hold: string | undefined;
   readonly leaseMs: number;
+  readonly whenFull: SubscribeOptions['whenFull'];
   readonly limits: { readonly timeoutMs: number; readonly signal?: AbortSignal };
+}
+
+export interface WorkSettings {
+  readonly concurrency: number;
+  readonly attempts: number;
+  readonly backoffMs: number;
+  readonly onError: ((error: unknown, item?: object) => unknown) | undefined;
+}
+
+export interface ConsumeSettings {
+  readonly name: string;
+  readonly reading: SubscriptionSettings;
+  readonly working: WorkSettings;
 }
 
 const table = {
@@ -43,9 +58,38 @@ const table = {
   consumer: aName,
   leaseMs: { min: 1_000, max: leaseMsMax },
   hold: aName,
+  whenFull: { choices: ['drop', 'refuse'] },
   timeoutMs: { min: 1, max: timerMsMax },
   signal: { expected: 'an AbortSignal', accepts: isObject, allowsNull: true },
 };
+
+const { after: _after, hold: _hold, ...readingTable } = table;
+
+/** The bounds and defaults are those of the worker of a queue. */
+const consumeTable = {
+  ...readingTable,
+  consumer: { ...aName, isRequired: true },
+  from: { choices: beginnings },
+  concurrency: { min: 1, max: 10_000, byDefault: 1 },
+  attempts: { min: 1, max: 1_000_000, byDefault: 10 },
+  backoffMs: { min: 0, max: deliveryLimits.backoffMsMax, byDefault: 1_000 },
+  onError: { expected: 'a function', accepts: (it: unknown) => typeof it === 'function' },
+};
+
+/** @throws INVALID_OPTION, INVALID_ARGUMENT */
+export async function consumeSettings(
+  versions: Versions,
+  given: ConsumeOptions | undefined,
+): Promise<ConsumeSettings> {
+  const { concurrency, attempts, backoffMs, onError, ...reading } = settingsOf<
+    WorkSettings & SubscribeOptions & { readonly consumer: string }
+  >(consumeTable as never, checkedOptions(given), { owner: 'consume' });
+  return {
+    name: reading.consumer,
+    reading: await subscriptionSettings(versions, reading),
+    working: { concurrency, attempts, backoffMs, onError },
+  };
+}
 
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */
 export async function subscriptionSettings(
@@ -55,7 +99,7 @@ export async function subscriptionSettings(
   const scope = { owner: 'a subscription' };
   const options = settingsOf<SubscribeOptions>(table as never, checkedOptions(given), scope);
   const after = options.after ?? undefined;
-  const { from = 'first', refusals = false, consumer, hold, leaseMs, signal } = options;
+  const { from = 'first', refusals = false, consumer, hold, leaseMs, whenFull, signal } = options;
   const isFromState = typeof from !== 'string';
   if (consumer !== undefined && (hold !== undefined || isFromState || 'after' in Object(given)))
     throw invalidOption(
@@ -64,6 +108,8 @@ export async function subscriptionSettings(
     );
   if (consumer === undefined && leaseMs !== undefined)
     throw invalidOption('leaseMs', 'needs consumer');
+  if ((consumer ?? hold) === undefined && whenFull !== undefined)
+    throw invalidOption('whenFull', 'needs consumer or hold');
   const cursor = after === undefined ? emptyCursor() : parseCursor(after);
   if (after !== undefined && !isFromState && piecesOf(cursor.positions).some((it) => !it.value))
     throw invalidOption('from', 'must name the query, because the cursor is amid its answers');
@@ -74,6 +120,7 @@ export async function subscriptionSettings(
     refusals,
     consumer,
     hold,
+    whenFull,
     leaseMs: leaseMs ?? defaultLeaseMs,
     limits: { timeoutMs: options.timeoutMs ?? defaultTimeoutMs, ...(signal && { signal }) },
   };

@@ -2,7 +2,6 @@
 // taken the last item, so a slow subscriber only falls behind in the journal. The records of a key
 // are in one journal at a time, in order; that is all that splits and merges need.
 
-import { isKommanderError } from '../../../base/errors.ts';
 import {
   advance,
   allHashes,
@@ -17,26 +16,26 @@ import {
 } from '../../../base/hash-spans.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { causeIn } from '../../../typed/commands/kept-cause.ts';
 import type { Answer } from '../../../typed/service/answering.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { cursorGone } from '../../../typed/service/consumers.ts';
-import { type Call, decodeValue } from '../../../typed/service/formats.ts';
+import type { Call } from '../../../typed/service/formats.ts';
 import { passLeaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
-import type { JournalRecord } from '../../../typed/service/store.ts';
 import { aborted } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-handles.ts';
 import { Alarms } from './alarms.ts';
+import { configure } from './configuring.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
+import { contentOf, placeOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 
 /** A named consumer acknowledges at least this often, between two items. */
 const turnMsMax = 1_000;
 
-interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
+export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
   readonly access: ServiceAccess;
   readonly journals: Journals;
   readonly alarms: Alarms;
@@ -48,7 +47,7 @@ interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
   readonly unbound: Spans;
 }
 
-interface ReadPage extends Page {
+export interface ReadPage extends Page {
   readonly range: MachineRange;
   readonly index: LogIndex;
 }
@@ -59,11 +58,10 @@ export async function* itemsOf(
   settings: SubscriptionSettings,
   runner: string,
 ): AsyncGenerator<object, void> {
-  const journals = new Journals(access, settings.limits);
-  const alarms = new Alarms(journals, settings.limits.timeoutMs);
-  const subscription = { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
+  const subscription = subscriptionOf(access, settings, runner);
+  const { alarms } = subscription;
   try {
-    await begin(subscription);
+    await begin(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
     for (;;) {
       const range = await alarms.next(settings.limits.signal);
@@ -76,8 +74,22 @@ export async function* itemsOf(
   }
 }
 
+/** Its `alarms` must be closed. */
+export function subscriptionOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): Subscription {
+  const journals = new Journals(access, settings.limits);
+  const alarms = new Alarms(journals, settings.limits.timeoutMs);
+  return { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
+}
+
 /** Fixes the positions of all partitions, so that a cursor is refused before the first item. */
-async function begin(subscription: Subscription): Promise<void> {
+export async function begin(
+  subscription: Subscription,
+  { needsUpgrade }: { readonly needsUpgrade: boolean },
+): Promise<void> {
   const { journals, cursor, consumer, from, refusals, state } = subscription;
   if (from === 'oldest' && consumer === undefined)
     overlay(subscription.unbound, allHashes, cursor.positions, (_old, at) => (at === 0 ? 1 : 0));
@@ -95,6 +107,7 @@ async function begin(subscription: Subscription): Promise<void> {
       journals.write(range, { ...step, range, positions: evenSpans(0) }),
     );
   }
+  if (needsUpgrade || subscription.whenFull !== undefined) await configure(journals, subscription);
 }
 
 /** Hashes whose state is yet to come are held from now on. */
@@ -133,13 +146,15 @@ function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolea
 }
 
 /** Undefined if the range has changed. @throws CURSOR_GONE */
-async function readPage(
+export async function readPage(
   subscription: Subscription,
   range: MachineRange,
   kind: 'probe' | 'records',
+  ahead?: Spans,
 ): Promise<ReadPage | undefined> {
   const { journals, consumer, cursor, from } = subscription;
-  const query = { name: '_page', input: requestOf(subscription, range, kind === 'probe') };
+  const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
+  const query = { name: '_page', input };
   // The present must include every write that was acknowledged before.
   const isPresent = kind === 'probe' && from === 'now' && !hasBegun(cursor, range);
   let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
@@ -192,9 +207,8 @@ async function* turnItems(
   subscription: Subscription,
   range: MachineRange,
 ): AsyncGenerator<object, void> {
-  const { access, alarms, consumer, hold, cursor, leaseMs, limits } = subscription;
+  const { access, alarms, consumer, hold, cursor, limits } = subscription;
   const { clock } = access.owner.timing;
-  const sinceMs = clock.monotonicMs();
   let page = await readPage(subscription, range, 'records');
   const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
   if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
@@ -203,14 +217,15 @@ async function* turnItems(
   adopt(subscription, page);
   update(subscription.unbound, range, () => 0);
   const name = consumer ?? hold;
-  const turnMs = consumer === undefined ? Infinity : Math.min(turnMsMax, leaseMs / 3);
+  // The turn begins after the claim, or slow writes would leave it time for only one item.
+  const endMs = consumer === undefined ? Infinity : clock.monotonicMs() + turnMsOf(subscription);
   let [done, isEnding] = [page.positions, true];
   try {
     for (const item of pageItems(subscription, page)) {
       if (limits.signal?.aborted) throw aborted(limits.signal, false);
       yield item;
       if (name !== undefined) done = only(cursor.positions, range);
-      if (clock.monotonicMs() - sinceMs < turnMs) continue;
+      if (clock.monotonicMs() < endMs) continue;
       isEnding = false;
       return alarms.ring(range);
     }
@@ -224,6 +239,27 @@ async function* turnItems(
   }
 }
 
+/** For how long a consumer begins items before it acknowledges them. */
+export function turnMsOf({ leaseMs }: Subscription): number {
+  return Math.min(turnMsMax, leaseMs / 3);
+}
+
+/** For how long the claims of other runners last; 0 or less without any. */
+export function busyMs(
+  { owner }: ServiceAccess,
+  { claims = [], timeMs }: Page,
+  runner: string,
+): number {
+  const others = claims.filter((claim) => claim.runner !== runner);
+  return Math.max(...others.map(({ untilMs }) => untilMs)) - Math.max(timeMs, owner.timeMs());
+}
+
+/** Whether the runner has the only claim. */
+export function holdsClaim({ claims = [], timeMs }: Page, runner: string): boolean {
+  const [claim, other] = claims;
+  return other === undefined && claim?.runner === runner && claim.untilMs > timeMs;
+}
+
 /** The page as it is once this subscription has the claim; undefined if it must wait. */
 async function claimed(
   subscription: Subscription,
@@ -232,14 +268,8 @@ async function claimed(
 ): Promise<ReadPage | undefined> {
   const { access, journals, alarms, runner, leaseMs } = subscription;
   const { range } = first;
-  const busyMs = ({ claims = [], timeMs }: Page): number => {
-    const others = claims.filter((claim) => claim.runner !== runner);
-    return (
-      Math.max(...others.map(({ untilMs }) => untilMs)) - Math.max(timeMs, access.owner.timeMs())
-    );
-  };
   let page: ReadPage | undefined = first;
-  if (busyMs(first) <= 0) {
+  if (busyMs(access, first, runner) <= 0) {
     const nothing = { name, range, positions: evenSpans(0) };
     try {
       await journals.write(range, { kind: 'claim', name, runner, leaseMs });
@@ -248,15 +278,14 @@ async function claimed(
       await acknowledge(subscription, { ...nothing, isEnding: true });
       throw error;
     }
-    const claims = page?.claims ?? [];
-    const own = claims.find((claim) => claim.runner === runner);
-    if (page && own && claims.length === 1 && own.untilMs > page.timeMs) return page;
+    if (page !== undefined && holdsClaim(page, runner)) return page;
+    const own = page?.claims?.some((claim) => claim.runner === runner);
     // The range has changed, or a merge has brought the claim of another runner.
     if (page === undefined || own) await acknowledge(subscription, { ...nothing, isEnding: false });
   }
   if (page === undefined) alarms.ring(range);
   else {
-    alarms.ringIn(range, Math.max(retryPauseMs, busyMs(page)));
+    alarms.ringIn(range, Math.max(retryPauseMs, busyMs(access, page, runner)));
     alarms.ringAfter(range, page.index);
   }
   return undefined;
@@ -270,57 +299,29 @@ interface Progress {
   readonly isEnding: boolean;
 }
 
-async function acknowledge(subscription: Subscription, progress: Progress): Promise<void> {
-  const { access, runner } = subscription;
+async function acknowledge({ journals, runner }: Subscription, progress: Progress): Promise<void> {
   const { name, range, positions, isEnding } = progress;
-  const { attemptMs } = access.owner.timing;
-  const last = new Journals(access, { timeoutMs: attemptMs });
-  const send = (journals: Journals): Promise<void> =>
-    journals.forEach(range, (part) =>
-      journals.write(part, { kind: 'acknowledge', name, runner, positions }),
-    );
-  const sendLast = (): Promise<void> =>
-    send(last).catch((error: unknown) => {
-      if (!isKommanderError(error)) throw error;
-    });
-  if (isEnding) return await sendLast();
-  try {
-    await send(subscription.journals);
-  } catch (error) {
-    if (isKommanderError(error, 'ABORTED')) await sendLast();
-    throw error;
-  }
+  const step = { kind: 'acknowledge', name, runner, positions } as const;
+  await (isEnding ? journals.reportOnce(range, step) : journals.report(range, step));
 }
 
 /** Moves the cursor to each item before it gives that item, and then to the end of the page. */
 function* pageItems({ access, cursor }: Subscription, page: ReadPage): Generator<object, void> {
-  const { positions, origins } = cursor;
+  const { positions } = cursor;
   const { range, records } = page;
   const pass = (hashes: SpanRange, position: number): void => {
     advance(positions, hashes, position);
     passLeaps(positions, page.leaps);
   };
   for (const [at, record] of records.entries()) {
-    const { key, position } = record;
-    const keyHash = access.keys.hashOf(key);
-    // A command that was written to a partition by its number may have a key of another.
-    const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
+    const { position } = record;
+    const { hash, id } = placeOf(access, page, record);
     const isNew = position > spanAt(positions, hash).value;
     // Records from both sides of a merge may share a position, but never a hash too.
     const isShared = records[at + 1]?.position === position;
     pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
     if (!isNew) continue;
-    const id = [spanAt(origins, hash).value, keyHash, position]
-      .map((it) => it.toString(36))
-      .join('-');
     yield { ...contentOf(record, id), cursor: formatCursor(cursor) };
   }
   pass(range, page.through);
-}
-
-function contentOf({ kind, name, key, timeMs, data }: JournalRecord, id: string): object {
-  if (kind === 'event') return { event: { name, data: decodeValue(data), key, timeMs, id } };
-  const [input, refusal, details] = decodeValue(data) as [string, string, unknown];
-  const facts = { command: name, input: decodeValue(input), refusal, details: causeIn(details) };
-  return { refused: { ...facts, key, timeMs, id } };
 }

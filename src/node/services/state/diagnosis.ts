@@ -4,6 +4,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { Troubles } from '../../../typed/service/answering.ts';
 
 /** Measures how long one index takes to get where another one was. */
 export interface Delay {
@@ -30,6 +31,16 @@ export interface BugHistory {
   readonly logged: { readonly sinceMs: number; readonly messages: Set<string> };
 }
 
+/** What a replica of a service has last told of its consumers and timers. */
+export interface ServiceHistory {
+  /** The last entry that was applied then. */
+  index: LogIndex;
+  isAsking: boolean;
+  troubles?: Troubles | undefined;
+  /** What was logged of each consumer that is in trouble. */
+  stages: Map<string, string>;
+}
+
 export interface History {
   readonly startedAtMs: number;
   /** The peers at the last tick. */
@@ -48,6 +59,7 @@ export interface History {
   /** The splits and merges under way, by their versions. */
   readonly changes: Map<number, ChangeHistory>;
   readonly bugs: Map<PartitionId, BugHistory>;
+  readonly services: Map<PartitionId, ServiceHistory>;
 }
 
 export function newHistory(startedAtMs: number): History {
@@ -63,5 +75,6 @@ export function newHistory(startedAtMs: number): History {
     delays: new Map(),
     changes: new Map(),
     bugs: new Map(),
+    services: new Map(),
   };
 }

@@ -89,11 +89,69 @@ export interface SubscribeOptions<Refusals = boolean, Query = string, Input = un
   readonly leaseMs?: number;
   /** Instead of `consumer`, if you store the cursor: keeps the unread records under this name. */
   readonly hold?: string;
+  /**
+   * What happens when the records that a `consumer` or `hold` has not read fill a journal: they are
+   * dropped, or commands are refused with STATE_FULL. The cluster keeps the last value that was
+   * given. At first: `drop`.
+   */
+  readonly whenFull?: 'drop' | 'refuse';
   /** Milliseconds for which a partition may be unavailable, 1 … 2^31 - 1. Default: 60,000. */
   readonly timeoutMs?: number;
   /** Ends the subscription with ABORTED. */
   readonly signal?: AbortSignal;
 }
+
+/** One attempt at an event, or at a refusal. */
+export type Delivery<Service extends AnyService, Refusals extends boolean = false> = (
+  | { readonly event: ServiceEvent<Service>; readonly refused?: undefined }
+  | (Refusals extends true
+      ? { readonly event?: undefined; readonly refused: ServiceRefusal<Service> }
+      : never)
+) & {
+  /** 1 for the first delivery. One that may have been lost with its process counts too. */
+  readonly attempt: number;
+};
+
+export interface ConsumeOptions<Refusals = boolean, Given = never>
+  extends Pick<SubscribeOptions<Refusals>, 'refusals' | 'whenFull'> {
+  /** The cluster keeps the position under this name. Calls with one name share the events. */
+  readonly consumer: string;
+  /** Where a new consumer begins, as for `subscribe`. Default: `first`. */
+  readonly from?: 'first' | 'oldest' | 'now';
+  /** How many handlers run at one time, each for another key: 1 … 10,000. Default: 1. */
+  readonly concurrency?: number;
+  /** How often an event is tried before it has failed for good: 1 … 1,000,000. Default: 10. */
+  readonly attempts?: number;
+  /**
+   * The wait after the first failed attempt: 0 … 86,400,000 milliseconds. It doubles with each
+   * further one, up to an hour. Default: 1,000.
+   */
+  readonly backoffMs?: number;
+  /**
+   * Gets what a handler throws, with its delivery, and without one why a partition cannot be
+   * reached. The work goes on. By default, some of both are logged as `consumer-error`.
+   */
+  readonly onError?: (error: unknown, delivery?: Given) => void;
+  /**
+   * Milliseconds of silence after which another node takes over, 1,000 … 86,400,000. The claim is
+   * renewed while handlers run. Default: 30,000.
+   */
+  readonly leaseMs?: number;
+  /** Milliseconds after which `onError` is told of an unavailable partition. Default: 60,000. */
+  readonly timeoutMs?: number;
+  /** No further handler begins, and the call resolves when the others have ended. */
+  readonly signal?: AbortSignal;
+}
+
+/** An event or refusal whose last attempt has failed. */
+export type FailedEvent<Service extends AnyService> = Delivery<Service, true> & {
+  /** That of the event or refusal. */
+  readonly id: string;
+  /** Up to 1,024 characters of the last error's text and of its causes. */
+  readonly error: string;
+  /** Milliseconds since 1970. */
+  readonly failedAtMs: number;
+};
 
 /** A `consumer` or a `hold`. */
 export interface ConsumerStatus {
@@ -121,8 +179,51 @@ export interface EventMethods {
     machine: Service,
     options?: SubscribeOptions<Refusals, Query, GivenOf<Service['queries'][Query]>>,
   ): AsyncGenerator<SubscriptionItem<Service, Refusals, Query>, void>;
+  /**
+   * Calls `handler` for each event of a named consumer, at least once, and for those of one key in
+   * order. If it throws, that key waits for another attempt while the others go on. Resolves when
+   * `signal` is aborted or the node closes, and the handlers have ended.
+   *
+   * @throws CURSOR_GONE, TOO_MANY_CONSUMERS, INVALID_OPTION, INVALID_ARGUMENT
+   */
+  consume<Service extends AnyService, Refusals extends boolean = false>(
+    machine: Service,
+    handler: (delivery: Delivery<Service, NoInfer<Refusals>>) => unknown,
+    options: ConsumeOptions<Refusals, Delivery<Service, NoInfer<Refusals>>>,
+  ): Promise<void>;
+  /**
+   * The events at which a consumer has failed for good, oldest failure first: up to `limit` (1 …
+   * 1,000, default 100), and about 1 MiB of each partition.
+   */
+  failedEvents<Service extends AnyService>(
+    machine: Service,
+    consumer: string,
+    options?: WaitOptions & { readonly limit?: number },
+  ): Promise<FailedEvent<Service>[]>;
+  /**
+   * Gives a failed event to its consumer again, with all attempts, after the events that its key
+   * has by now. Resolves with whether there was such an event.
+   *
+   * @throws CURSOR_GONE the consumer was removed
+   */
+  retryFailedEvent(
+    machine: AnyService,
+    consumer: string,
+    id: string,
+    options?: WaitOptions,
+  ): Promise<boolean>;
+  /** Resolves with whether there was such an event. */
+  removeFailedEvent(
+    machine: AnyService,
+    consumer: string,
+    id: string,
+    options?: WaitOptions,
+  ): Promise<boolean>;
   /** The consumers and holds of a service, by name. */
   consumers(machine: AnyService, options?: WaitOptions): Promise<ConsumerStatus[]>;
-  /** Forgets a consumer or hold, if there is one. Its subscriptions end with CURSOR_GONE. */
+  /**
+   * Forgets a consumer or hold, if there is one. Its subscriptions end with CURSOR_GONE, and its
+   * failed events stay.
+   */
   removeConsumer(machine: AnyService, name: string, options?: WaitOptions): Promise<void>;
 }

@@ -1,0 +1,143 @@
+// Watches the consumers and timers of the services that have replicas on this node. A machine may
+// be in another thread, so it is asked when its state has changed, and the answer is kept.
+
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
+import type { Answer, Troubles } from '../../../typed/service/answering.ts';
+import type { Backlog } from '../../../typed/service/backlogs.ts';
+import type { FailedTimer } from '../../../typed/service/failed-timers.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import type { Topic } from '../../peers/index.ts';
+import {
+  hasReplica,
+  machineNameOf,
+  observeMassEvent,
+  type Partition,
+} from '../../replica/index.ts';
+import type { Services } from '../state/context.ts';
+import type { ServiceHistory } from '../state/diagnosis.ts';
+import type { ServiceReport } from './facts.ts';
+import { stageOf } from './service-rules.ts';
+import { thousandths } from './state-report.ts';
+
+const request = encodeRequest(
+  { name: '_troubles', key: '', firstVersion: 1, lastVersion: 1, inputs: [] },
+  0,
+);
+
+/** Called once per election timeout, and before an explanation. Never rejects. */
+export async function watchServices(services: Services): Promise<void> {
+  const { partitions } = services.replicas;
+  const { services: known } = services.history;
+  for (const id of known.keys()) if (!isWatched(services, partitions.get(id))) known.delete(id);
+  const asked: Promise<void>[] = [];
+  for (const partition of partitions.values()) {
+    if (!isWatched(services, partition)) continue;
+    const history = known.get(partition.id) ?? { index: 0, isAsking: false, stages: new Map() };
+    known.set(partition.id, history);
+    if (history.isAsking || history.index === partition.applying.lastApplied)
+      logStages(services, partition, history);
+    else asked.push(ask(services, partition, history));
+  }
+  await Promise.all(asked);
+}
+
+function isWatched({ cluster }: Services, partition: Partition | undefined): boolean {
+  if (partition?.versioning?.agenda.journal === undefined || partition.stopped) return false;
+  return (
+    partition.versioning.agenda.version > 0 &&
+    hasReplica(partition) &&
+    cluster.map.entries.has(partition.id)
+  );
+}
+
+async function ask(
+  services: Services,
+  partition: Partition,
+  history: ServiceHistory,
+): Promise<void> {
+  const { id: partitionId, machine, applying } = partition;
+  const index = applying.lastApplied;
+  history.isAsking = true;
+  try {
+    const bytes = await machine?.query?.(request);
+    history.troubles = bytes && ((dataCodec.decode(bytes) as Answer)[1] as Troubles);
+    history.index = index;
+    logStages(services, partition, history);
+  } catch (error) {
+    // A machine that cannot answer has a finding of its own, and is asked again.
+    services.replicas.observe({
+      level: 'debug',
+      name: 'service-not-watched',
+      fields: { partitionId, error },
+    });
+  } finally {
+    history.isAsking = false;
+  }
+}
+
+/** Logs each consumer once when it gets stuck, blocks writes or is overtaken. */
+function logStages(services: Services, partition: Partition, history: ServiceHistory): void {
+  const before = history.stages;
+  if (before.size === 0 && !history.troubles?.backlogs.length) return;
+  history.stages = new Map();
+  for (const backlog of history.troubles?.backlogs ?? []) {
+    const stage = stageOf(backlog, services.settings.clock.wallMs());
+    if (stage === undefined) continue;
+    history.stages.set(backlog.name, stage);
+    if (before.get(backlog.name) === stage) continue;
+    const machine = nameOf(services, partition);
+    const fields = { machine, consumer: backlog.name, partitionId: partition.id };
+    const level = stage === 'stuck' ? 'warn' : 'error';
+    observeMassEvent(services.replicas, { level, name: `consumer-${stage}`, fields });
+  }
+}
+
+function nameOf({ cluster, replicas }: Services, partition: Partition): string {
+  return machineField(cluster.map, partition.id).machine ?? machineNameOf(replicas, partition);
+}
+
+/** As of the last look. Replicas without consumers or failed timers are left out. */
+export function serviceReports(services: Services): ServiceReport[] {
+  return [...services.history.services].flatMap(([partitionId, { troubles, index }]) => {
+    const partition = services.replicas.partitions.get(partitionId);
+    if (partition === undefined || !(troubles?.backlogs.length || troubles?.failedTimer)) return [];
+    return { ...troubles, partitionId, index, machine: nameOf(services, partition) };
+  });
+}
+
+export const servicesTopic: Topic<void, readonly ServiceReport[], Services> = {
+  name: 'diagnosis.services',
+  request: nothing,
+  response: list(
+    record<ServiceReport>({
+      partitionId: whole,
+      index: whole,
+      machine: text,
+      backlogs: list(
+        record<Backlog>({
+          name: text,
+          pendingSinceMs: optional(whole),
+          fullness: thousandths,
+          isOvertaken: flag,
+          isBlocking: flag,
+          failedCount: whole,
+        }),
+        1_048_576,
+      ),
+      failedTimer: optional(
+        record<FailedTimer>({
+          count: whole,
+          index: whole,
+          timeMs: whole,
+          command: text,
+          message: text,
+        }),
+      ),
+    }),
+    1_048_576,
+  ),
+  isReadOnly: true,
+  answer: serviceReports,
+};

@@ -1,0 +1,140 @@
+// The rules for services: consumers that do not keep up, events that have failed for good, and
+// timers that have thrown.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, few } from '../../../base/wording.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Troubles } from '../../../typed/service/answering.ts';
+import type { Backlog } from '../../../typed/service/backlogs.ts';
+import { type Finding, messageText } from '../../shared/index.ts';
+import type { Facts, ServiceReport } from './facts.ts';
+import { about, partitionsText } from './partition-rules.ts';
+
+type Stage = 'stuck' | 'blocking' | 'overtaken';
+
+/** One consumer in the partitions that were reported. */
+export interface ConsumerFacts {
+  readonly machine: string;
+  readonly name: string;
+  readonly parts: readonly (Backlog & { readonly partitionId: PartitionId })[];
+}
+
+export function stageOf(backlog: Backlog, wallMs: number): Stage | undefined {
+  if (backlog.isOvertaken) return 'overtaken';
+  if (backlog.isBlocking) return 'blocking';
+  const isOld = delayMsOf(backlog, wallMs) >= thresholds.consumerDelayMs;
+  return isOld || backlog.fullness >= thresholds.consumerFullness ? 'stuck' : undefined;
+}
+
+/** For how long its oldest event has waited. */
+export function delayMsOf({ pendingSinceMs }: Backlog, wallMs: number): number {
+  return Math.max(0, wallMs - (pendingSinceMs ?? wallMs));
+}
+
+export function consumersIn(reports: readonly ServiceReport[]): ConsumerFacts[] {
+  const all = reports.flatMap(({ machine, partitionId, backlogs }) =>
+    backlogs.map((backlog) => ({ ...backlog, machine, partitionId })),
+  );
+  const groups = Map.groupBy(all, ({ machine, name }) => JSON.stringify([machine, name]));
+  return [...groups.values()].flatMap((parts) =>
+    parts.slice(0, 1).map(({ machine, name }) => ({ machine, name, parts })),
+  );
+}
+
+export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Finding[] {
+  // The replica that has applied most knows best.
+  const sorted = services.toSorted((one, other) => one.index - other.index);
+  const latest = [...new Map(sorted.map((report) => [report.partitionId, report])).values()];
+  return [
+    ...consumersIn(latest).flatMap((consumer) => [
+      ...lagFindings(consumer, wallMs),
+      ...failedFindings(consumer),
+    ]),
+    ...timerFindings(sorted, wallMs),
+  ];
+}
+
+const running = 'See whether its subscription runs, and why its handler is slow or fails.';
+
+const stages: Readonly<
+  Record<Stage, Pick<Finding, 'cause' | 'severity' | 'nextStep'> & { readonly problem: string }>
+> = {
+  stuck: {
+    cause: 'consumer-stuck',
+    severity: 'warning',
+    problem: 'does not keep up with its events',
+    nextStep: `${running} If it is no longer needed, remove it with \`node.removeConsumer\`. Unless it has whenFull: 'refuse', its events are dropped when the journal is full.`,
+  },
+  blocking: {
+    cause: 'consumer-stuck',
+    severity: 'critical',
+    problem: 'has let the journal fill up, so commands are refused and timers wait',
+    nextStep: `${running} To drop its events instead, subscribe with whenFull: 'drop', or remove it with \`node.removeConsumer\`.`,
+  },
+  overtaken: {
+    cause: 'consumer-overtaken',
+    severity: 'critical',
+    problem: 'has lost events that it had not read',
+    nextStep:
+      "Repair what the events should have caused. Then remove it with `node.removeConsumer`, and subscribe with the option from. A larger journal.bytesMax or whenFull: 'refuse' prevents this.",
+  },
+};
+
+function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): Finding[] {
+  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(([stage, own]) => {
+    if (stage === undefined) return [];
+    const { problem, ...finding } = stages[stage];
+    const lines = own.map((part) =>
+      part.isOvertaken
+        ? `the journal of partition ${part.partitionId} has exceeded bytesMax, and dropped them`
+        : `in partition ${part.partitionId}, its oldest event has waited for ${durationText(delayMsOf(part, wallMs))}, and ${Math.round(100 * part.fullness)} % of the journal is in use from there on`,
+    );
+    return {
+      ...finding,
+      ...about(own.map(({ partitionId }) => partitionId)),
+      summary: `the consumer "${name}" of ${machine} ${problem}`,
+      evidence: few(lines),
+    };
+  });
+}
+
+function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
+  const own = parts.filter(({ failedCount }) => failedCount > 0);
+  if (own.length === 0) return [];
+  return [
+    {
+      cause: 'events-failed',
+      severity: 'warning',
+      ...about(own.map(({ partitionId }) => partitionId)),
+      summary: `the consumer "${name}" of ${machine} has events that have failed for good`,
+      evidence: few(own.map((part) => `${part.failedCount} in partition ${part.partitionId}`)),
+      nextStep:
+        'Read their errors with `node.failedEvents`, and then call `node.retryFailedEvent` or `node.removeFailedEvent` for each.',
+    },
+  ];
+}
+
+function timerFindings(reports: readonly ServiceReport[], wallMs: number): Finding[] {
+  const recent = new Map<PartitionId, NonNullable<Troubles['failedTimer']>>();
+  for (const { partitionId, failedTimer } of reports)
+    if (failedTimer !== undefined && wallMs - failedTimer.timeMs < thresholds.bugMs)
+      recent.set(partitionId, failedTimer);
+  if (recent.size === 0) return [];
+  const lines = Array.from(recent, ([partitionId, { count, index, command, message }]) => {
+    const times = count === 1 ? 'once' : `${count} times`;
+    return messageText(
+      `in partition ${partitionId} ${times}, last ${command} at index ${index}: ${message}`,
+    );
+  });
+  return [
+    {
+      cause: 'timer-failed',
+      severity: 'warning',
+      ...about([...recent.keys()]),
+      summary: `the command of a timer has thrown in ${partitionsText([...recent.keys()])}; that timer does not fire again`,
+      evidence: few(lines),
+      nextStep:
+        'Find its key and id in the log event timer-failed, correct the cause, and call the command yourself or set the timer again.',
+    },
+  ];
+}

@@ -1,0 +1,45 @@
+// Gives a consumer or hold the settings that only an upgraded journal has. A partition whose journal
+// is not upgraded refuses the step, and its leader takes that for the demand to upgrade it.
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { allHashes } from '../../../base/hash-spans.ts';
+import type { ReadKind } from '../../../typed/service/marks.ts';
+import { type Journals, retryPauseMs } from './journals.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+
+/** Each attempt is a write, and an upgrade of the cluster may take long. */
+const pauseMsMax = 5_000;
+
+/** @throws UPGRADE_NEEDED after `timeoutMs` */
+export async function configure(journals: Journals, settings: SubscriptionSettings): Promise<void> {
+  const { consumer, hold, whenFull, refusals, limits } = settings;
+  const name = consumer ?? hold;
+  if (name === undefined) return;
+  const { clock } = journals.access.owner.timing;
+  const kinds: ReadKind[] = refusals ? ['event', 'refusal'] : ['event'];
+  const step = {
+    kind: 'configure',
+    name,
+    ...(whenFull && { guarded: whenFull === 'refuse' ? kinds : [] }),
+  } as const;
+  const deadlineMs = clock.monotonicMs() + limits.timeoutMs;
+  await journals.forEach(allHashes, async (range) => {
+    for (let pauseMs = retryPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      try {
+        return await journals.write(range, step);
+      } catch (error) {
+        if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
+      }
+      const restMs = Math.floor(deadlineMs - clock.monotonicMs());
+      if (restMs <= 0) throw upgradeNeeded(name);
+      await journals.pause(Math.min(pauseMs, restMs));
+    }
+  });
+}
+
+function upgradeNeeded(name: string): KommanderError {
+  return new KommanderError(
+    `"${name}" cannot have attempts or whenFull yet; upgrade all nodes, and restart them without holdGeneration. upgradeStatus names those that hold back the feature journals`,
+    { code: 'UPGRADE_NEEDED', details: {} },
+  );
+}

@@ -1,0 +1,58 @@
+// Lists, retries and removes the events at which all attempts of a consumer have failed.
+
+import { allHashes } from '../../../base/hash-spans.ts';
+import type { Failed, FailedRequest } from '../../../typed/service/deliveries.ts';
+import type { JournalRecord } from '../../../typed/service/store.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import { contentOf } from './items.ts';
+import type { Journals } from './journals.ts';
+
+/** As `EventMethods.failedEvents`. */
+export async function listFailed(journals: Journals, request: FailedRequest): Promise<object[]> {
+  const parts = new Map<MachineRange, JournalRecord[]>();
+  await journals.forEach(allHashes, async (range) => {
+    parts.set(range, await failedIn(journals, range, request));
+  });
+  return [...parts]
+    .flatMap(([range, records]) => (journals.isCurrent(range) ? records : []))
+    .sort((one, other) => one.timeMs - other.timeMs)
+    .slice(0, request.limit)
+    .map(({ key, data, timeMs: failedAtMs }) => {
+      const { record, id, attempt, error } = JSON.parse(data) as Failed;
+      return { ...contentOf({ ...record, key }, id), id, attempt, error, failedAtMs };
+    });
+}
+
+/** @returns whether there was such an event */
+export async function settleFailed(
+  journals: Journals,
+  {
+    consumer,
+    id,
+    isRetried,
+  }: { readonly consumer: string; readonly id: string; readonly isRetried: boolean },
+): Promise<boolean> {
+  let isFound = false;
+  await journals.forEach(allHashes, async (range) => {
+    const [record] = await failedIn(journals, range, { consumer, id, limit: 1 });
+    if (record === undefined) return;
+    isFound = true;
+    const { position, key } = record;
+    await journals.write(range, { kind: 'settle', name: consumer, position, key, isRetried });
+  });
+  return isFound;
+}
+
+/** A replica of an earlier release has no such query, and no such records. */
+async function failedIn(
+  journals: Journals,
+  range: MachineRange,
+  input: FailedRequest,
+): Promise<JournalRecord[]> {
+  const read = await journals.read<JournalRecord[]>(
+    range,
+    { name: '_failed', input },
+    'linearizable',
+  );
+  return read?.value ?? [];
+}

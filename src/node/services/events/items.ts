@@ -1,0 +1,29 @@
+// Makes the items of subscribers from the records of a journal.
+
+import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts';
+import { causeIn } from '../../../typed/commands/kept-cause.ts';
+import { decodeValue } from '../../../typed/service/formats.ts';
+import type { JournalRecord } from '../../../typed/service/store.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+
+/** The hash under which a record of a page is read, and its id. */
+export function placeOf(
+  { keys }: ServiceAccess,
+  { range, origins }: { readonly range: SpanRange; readonly origins: Spans },
+  { key, position, again }: JournalRecord,
+): { readonly hash: number; readonly id: string } {
+  const keyHash = keys.hashOf(key);
+  // A command that was written to a partition by its number may have a key of another.
+  const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
+  const parts = [spanAt(origins, hash).value, keyHash, position];
+  return { hash, id: again?.id ?? parts.map((it) => it.toString(36)).join('-') };
+}
+
+export function contentOf(record: Omit<JournalRecord, 'position'>, id: string): object {
+  const { kind, name, key, data } = record;
+  const { timeMs } = record.again ?? record;
+  if (kind === 'event') return { event: { name, data: decodeValue(data), key, timeMs, id } };
+  const [input, refusal, details] = decodeValue(data) as [string, string, unknown];
+  const facts = { command: name, input: decodeValue(input), refusal, details: causeIn(details) };
+  return { refused: { ...facts, key, timeMs, id } };
+}

@@ -1,0 +1,35 @@
+// Sums over the records of a journal, by kind. They follow from the records and are never stored.
+
+/** `failed` is an event or a refusal at which all attempts of a consumer have failed. */
+export type RecordKind = 'event' | 'refusal' | 'failed';
+
+interface Counted {
+  readonly kind: RecordKind;
+  readonly name: string;
+  readonly position: number;
+}
+
+export class JournalTally {
+  /** The sum of `recordBytes`. */
+  readonly bytes: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0 };
+  /** The records of a kind are above this position, so a search need not pass the other kinds. */
+  readonly floors: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0 };
+  /** The records of the kind `failed`, by consumer. */
+  readonly failedCounts: Map<string, number> = new Map();
+
+  /** Records are added in the order of their positions. @param sign -1 removes one */
+  count({ kind, name, position }: Counted, bytes: number, sign: 1 | -1 = 1): void {
+    if (this.bytes[kind] === 0) this.floors[kind] = position - 1;
+    this.bytes[kind] += sign * bytes;
+    if (kind !== 'failed') return;
+    const count = (this.failedCounts.get(name) ?? 0) + sign;
+    if (count === 0) this.failedCounts.delete(name);
+    else this.failedCounts.set(name, count);
+  }
+
+  /** The position after which a search for `kind` above `position` begins; undefined for none. */
+  startOf(position: number, kind: RecordKind | undefined): number | undefined {
+    if (kind === undefined) return position;
+    return this.bytes[kind] === 0 ? undefined : Math.max(position, this.floors[kind]);
+  }
+}
