@@ -13,7 +13,9 @@ export const slowMark = /\(slow\)/;
 /** In the head comment of a file that it leaves out as a whole. */
 const slowFileMark = /^\/\/ Slow: /m;
 
-/** Folders whose test files leave nothing behind in their process. Those that take long are first. */
+/**
+ * Folders whose test files leave nothing behind in their process. Those that take long are first.
+ */
 const sharingFolders = [
   'test/node',
   'test/simulation',

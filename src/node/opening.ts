@@ -14,12 +14,7 @@ import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
-import {
-  measureMemory,
-  noteStoreTrouble,
-  startUnlessFull,
-  stopReplica,
-} from './replica/index.ts';
+import { measureMemory, noteStoreTrouble, startUnlessFull, stopReplica } from './replica/index.ts';
 import { followProviders } from './services/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
 import {

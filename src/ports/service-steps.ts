@@ -36,7 +36,9 @@ export interface Agenda {
   readonly journal?: JournalStage;
 }
 
-/** A journal has the rules of earlier releases until the leader upgrades it, when that is `wanted`. */
+/**
+ * A journal has the rules of earlier releases until the leader upgrades it, when that is `wanted`.
+ */
 export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
 export type ServiceStep =

@@ -8,7 +8,9 @@ import type { OpenDatabase } from './open-database.ts';
 
 type Apply = (entry: CommittedEntry) => unknown;
 
-/** Wraps the function that applies the entries of one batch. Each entry begins it anew only once. */
+/**
+ * Wraps the function that applies the entries of one batch. Each entry begins it anew only once.
+ */
 export function outlastingSearches({ connection, own }: OpenDatabase, apply: Apply): Apply {
   const applied: CommittedEntry[] = [];
   const searching = new Set<CommittedEntry>();

@@ -8,7 +8,6 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { test } from 'node:test';
 import { inDirectory } from '../../test/support/sqlite-files.ts';
-import { slow } from '../../test/support/test-size.ts';
 import { segmentWal } from './segment.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -35,8 +34,8 @@ const program = `
 
 for (const node of [process.execPath, oldestNode].filter((each) => existsSync(each))) {
   const which = node === oldestNode ? 'the oldest Node.js' : 'this Node.js';
-  const options = node === oldestNode ? slow : {};
-  test(`a store that may use only its own directory works, or says that ${which} cannot sync`, options, () =>
+  const mark = node === oldestNode ? ' (slow)' : '';
+  test(`a store that may use only its own directory works, or says that ${which} cannot sync${mark}`, () =>
     inDirectory(async (parent) => {
       const [fresh, used] = [join(parent, 'data-new'), join(parent, 'data-used')];
       const wal = segmentWal({ path: used });
@@ -51,7 +50,10 @@ for (const node of [process.execPath, oldestNode].filter((each) => existsSync(ea
         { encoding: 'utf8' },
       );
       assert.notEqual(stdout, '', stderr);
-      const { canSync, outcomes } = JSON.parse(stdout) as { canSync: boolean; outcomes: string[] };
+      const { canSync, outcomes } = JSON.parse(stdout) as {
+        canSync: boolean;
+        outcomes: string[];
+      };
       const [forbidden = '', ...others] = outcomes;
       assert.match(forbidden, /^WAL_FAILED: .* with --allow-fs-read and --allow-fs-write/);
       if (canSync) return assert.deepEqual(others, ['note', 'note']);

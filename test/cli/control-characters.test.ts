@@ -8,7 +8,6 @@ import { examinationText, warning } from '../../src/server/doctor/check.ts';
 import { alignedLines } from '../../src/server/terminal/table.ts';
 import { singleServer } from '../server/in-process.ts';
 import { runCommand } from '../support/command-line.ts';
-import { slow } from '../support/test-size.ts';
 
 const name = 'a\nfake\tb\r\u001b[2K\u0085\u2028';
 const shown = 'a\\nfake\\tb\\u000d\\u001b[2K\\u0085\\u2028';
@@ -28,7 +27,7 @@ test('a message that quotes a name adds no row to a status or an examination', (
   assert.deepEqual(rows, ['WARNING  cluster  a', `${indent}ok`, `${indent}-> ${shown}`]);
 });
 
-test('a name is one line of the commands for recipes, and of an error', slow, async (t) => {
+test('a name is one line of the commands for recipes, and of an error (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 1 });
   const client = createClient({ urls: [url], owner: name });
   const run = (...words: string[]) => runCommand(words, { KOMMANDER_URL: url });

@@ -7,7 +7,6 @@ import { sleep } from '../../src/base/sleep.ts';
 import { deliveryLimits } from '../../src/typed/service/deliveries.ts';
 import { follow } from '../support/counters.ts';
 import { outbox, stores, texts } from '../support/outbox.ts';
-import { slow } from '../support/test-size.ts';
 
 const roomy = { bytesMax: 1_048_576 };
 const hang = (): Promise<never> => new Promise(() => {});
@@ -44,57 +43,53 @@ test('a failed event waits twice as long each time, and holds back only its own 
 });
 
 for (const store of stores)
-  test(
-    `in ${store}, attempts and failed events outlast splits, merges and restarts, and a retry reaches one consumer`,
-    store === 'SQLite' ? slow : {},
-    async () => {
-      await using cluster = await outbox({ store, nodes: 3 });
-      const { drive, machine } = cluster;
-      const options = { attempts: 3, backoffMs: 400 };
-      const keys = [...'abcdef'];
-      const bad = keys.map((key) => `${key}1`);
-      const first = cluster.consume(failAt(...bad), options);
-      await cluster.run(50);
-      await cluster.send('say', [...bad, ...keys.map((key) => `${key}2`)]);
-      await cluster.run(50);
-      await drive(cluster.node('a').splitPartition(1));
-      await cluster.until(() => first.seen.length === 12, 'the second attempts');
-      await first.stop();
-      await drive(cluster.node('a').mergePartitions(1, 2));
-      await drive(cluster.node('a').checkpoint(1));
-      await cluster.restart('b');
-      const second = cluster.consume(failAt(...bad), { ...options, nodeId: 'b' });
-      await cluster.until(() => second.seen.length === 12, 'the last attempts');
-      await second.stop();
-      for (const key of keys)
-        assert.deepEqual(
-          ofKey([...first.seen, ...second.seen], key),
-          ['1#1', '1#2', '1#3', '2#1'].map((rest) => key + rest),
-        );
-
-      const node = cluster.node('c');
-      await drive(node.splitPartition(1));
-      const failed = await drive(node.failedEvents(machine, 'mails'));
+  test(`in ${store}, attempts and failed events outlast splits, merges and restarts, and a retry reaches one consumer${store === 'SQLite' ? ' (slow)' : ''}`, async () => {
+    await using cluster = await outbox({ store, nodes: 3 });
+    const { drive, machine } = cluster;
+    const options = { attempts: 3, backoffMs: 400 };
+    const keys = [...'abcdef'];
+    const bad = keys.map((key) => `${key}1`);
+    const first = cluster.consume(failAt(...bad), options);
+    await cluster.run(50);
+    await cluster.send('say', [...bad, ...keys.map((key) => `${key}2`)]);
+    await cluster.run(50);
+    await drive(cluster.node('a').splitPartition(1));
+    await cluster.until(() => first.seen.length === 12, 'the second attempts');
+    await first.stop();
+    await drive(cluster.node('a').mergePartitions(1, 2));
+    await drive(cluster.node('a').checkpoint(1));
+    await cluster.restart('b');
+    const second = cluster.consume(failAt(...bad), { ...options, nodeId: 'b' });
+    await cluster.until(() => second.seen.length === 12, 'the last attempts');
+    await second.stop();
+    for (const key of keys)
       assert.deepEqual(
-        failed.map(({ event, attempt, error }) => [event?.data, attempt, error]).sort(),
-        bad.map((text) => [text, 3, `Error: rejected; caused by ${text}`]),
+        ofKey([...first.seen, ...second.seen], key),
+        ['1#1', '1#2', '1#3', '2#1'].map((rest) => key + rest),
       );
-      assert.deepEqual(await drive(node.failedEvents(machine, 'mails', { limit: 1 })), [failed[0]]);
-      assert.deepEqual(await cluster.findings(), ['events-failed warning']);
 
-      const other = follow(node.subscribe(machine, { from: 'now' }));
-      const { items } = follow(node.subscribe(machine, { consumer: 'mails' }));
-      await cluster.run(50);
-      const [retried, ...rest] = failed.map(({ id }) => id) as [string, ...string[]];
-      assert.equal(await drive(node.retryFailedEvent(machine, 'mails', retried)), true);
-      assert.equal(await drive(node.retryFailedEvent(machine, 'mails', retried)), false);
-      for (const id of rest) assert.ok(await drive(node.removeFailedEvent(machine, 'mails', id)));
-      await cluster.run(50);
-      assert.deepEqual([items.map(({ event }) => event), other.items], [[failed[0]?.event], []]);
-      assert.deepEqual(await cluster.findings(), []);
-      assert.equal((await drive(node.verify(1))).outcome, 'equal');
-    },
-  );
+    const node = cluster.node('c');
+    await drive(node.splitPartition(1));
+    const failed = await drive(node.failedEvents(machine, 'mails'));
+    assert.deepEqual(
+      failed.map(({ event, attempt, error }) => [event?.data, attempt, error]).sort(),
+      bad.map((text) => [text, 3, `Error: rejected; caused by ${text}`]),
+    );
+    assert.deepEqual(await drive(node.failedEvents(machine, 'mails', { limit: 1 })), [failed[0]]);
+    assert.deepEqual(await cluster.findings(), ['events-failed warning']);
+
+    const other = follow(node.subscribe(machine, { from: 'now' }));
+    const { items } = follow(node.subscribe(machine, { consumer: 'mails' }));
+    await cluster.run(50);
+    const [retried, ...rest] = failed.map(({ id }) => id) as [string, ...string[]];
+    assert.equal(await drive(node.retryFailedEvent(machine, 'mails', retried)), true);
+    assert.equal(await drive(node.retryFailedEvent(machine, 'mails', retried)), false);
+    for (const id of rest) assert.ok(await drive(node.removeFailedEvent(machine, 'mails', id)));
+    await cluster.run(50);
+    assert.deepEqual([items.map(({ event }) => event), other.items], [[failed[0]?.event], []]);
+    assert.deepEqual(await cluster.findings(), []);
+    assert.equal((await drive(node.verify(1))).outcome, 'equal');
+  });
 
 test('handlers run for several keys at a time, in all partitions together, and for one key in order', async () => {
   await using cluster = await outbox({ partitions: 2, journal: roomy });
@@ -121,26 +116,22 @@ test('handlers run for several keys at a time, in all partitions together, and f
     );
 });
 
-test(
-  'a slow handler keeps its claim, other keys pass it, and a stop waits for it',
-  slow,
-  async () => {
-    await using cluster = await outbox({ nodes: 3 });
-    const options = { concurrency: 2, leaseMs: 1_000 };
-    const first = cluster.consume((text) => text === 'a1' && sleep(cluster.time, 4_000), options);
-    await cluster.run(50);
-    await cluster.send('say', ['a1', 'a2']);
-    await cluster.run(50);
-    const other = cluster.consume(() => {}, { ...options, nodeId: 'b' });
-    await cluster.run(1_500);
-    await cluster.send('say', ['b1']);
-    await cluster.run(50);
-    assert.deepEqual([first.seen, other.seen], [['a1#1', 'b1#1'], []]);
-    await first.stop();
-    await cluster.run(50);
-    assert.deepEqual([first.seen.length, other.seen], [2, ['a2#1']]);
-  },
-);
+test('a slow handler keeps its claim, other keys pass it, and a stop waits for it (slow)', async () => {
+  await using cluster = await outbox({ nodes: 3 });
+  const options = { concurrency: 2, leaseMs: 1_000 };
+  const first = cluster.consume((text) => text === 'a1' && sleep(cluster.time, 4_000), options);
+  await cluster.run(50);
+  await cluster.send('say', ['a1', 'a2']);
+  await cluster.run(50);
+  const other = cluster.consume(() => {}, { ...options, nodeId: 'b' });
+  await cluster.run(1_500);
+  await cluster.send('say', ['b1']);
+  await cluster.run(50);
+  assert.deepEqual([first.seen, other.seen], [['a1#1', 'b1#1'], []]);
+  await first.stop();
+  await cluster.run(50);
+  assert.deepEqual([first.seen.length, other.seen], [2, ['a2#1']]);
+});
 
 test('an event that kills its process fails for good, and costs others at most two attempts', async () => {
   await using cluster = await outbox({ journal: { keptBytes: 4_096 } });
@@ -162,29 +153,25 @@ test('an event that kills its process fails for good, and costs others at most t
   assert.match(failed?.error ?? '', /process has died/);
 });
 
-test(
-  'only so many keys of a partition wait for another attempt, and all go on afterwards',
-  slow,
-  async () => {
-    await using cluster = await outbox({ journal: roomy });
-    let isDown = true;
-    const { seen } = cluster.consume(() => isDown && Promise.reject(new Error('down')));
-    await cluster.run(50);
-    const all = texts(deliveryLimits.keyCountMax + 10, (at) => String.fromCharCode(0x100 + at));
-    await cluster.send('say', all);
-    await cluster.run(500);
-    assert.equal(seen.length, deliveryLimits.keyCountMax);
-    isDown = false;
-    // An answer with so many positions is read in real turns.
-    for (let round = 0; round < 20; round++) await cluster.run(50).then(() => setImmediate());
-    assert.equal(seen.length, deliveryLimits.keyCountMax + all.length);
-    const logged = cluster.seat('a').observed.filter(({ name }) => name === 'consumer-error');
-    assert.deepEqual(
-      logged.map(({ fields }) => fields),
-      [{ consumer: 'mails', error: 'Error: down' }],
-    );
-  },
-);
+test('only so many keys of a partition wait for another attempt, and all go on afterwards (slow)', async () => {
+  await using cluster = await outbox({ journal: roomy });
+  let isDown = true;
+  const { seen } = cluster.consume(() => isDown && Promise.reject(new Error('down')));
+  await cluster.run(50);
+  const all = texts(deliveryLimits.keyCountMax + 10, (at) => String.fromCharCode(0x100 + at));
+  await cluster.send('say', all);
+  await cluster.run(500);
+  assert.equal(seen.length, deliveryLimits.keyCountMax);
+  isDown = false;
+  // An answer with so many positions is read in real turns.
+  for (let round = 0; round < 20; round++) await cluster.run(50).then(() => setImmediate());
+  assert.equal(seen.length, deliveryLimits.keyCountMax + all.length);
+  const logged = cluster.seat('a').observed.filter(({ name }) => name === 'consumer-error');
+  assert.deepEqual(
+    logged.map(({ fields }) => fields),
+    [{ consumer: 'mails', error: 'Error: down' }],
+  );
+});
 
 test('without room for a failed event, it is not dropped but tried again', async () => {
   await using cluster = await outbox({ journal: { bytesMax: 1_024 } });

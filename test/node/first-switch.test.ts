@@ -6,7 +6,6 @@ import { defineMachine } from '../../src/index.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { electionMs, type NodeCluster } from '../support/node-cluster.ts';
 import { anything, sqliteReplica } from '../support/sqlite-replica.ts';
-import { slow } from '../support/test-size.ts';
 import {
   countedCluster,
   deploy,
@@ -85,92 +84,80 @@ test('no partition switches while the migration fails in one, and callers learn 
   assert.deepEqual(await statusOf(cluster), [[2], '']);
 });
 
-test(
-  'a partition on other nodes holds all back, also while none of them answers',
-  slow,
-  async () => {
-    await using cluster = await countedCluster({ nodes: 5, partitions: 2 });
-    const place = (partitionId: number, nodeIds: string) =>
-      cluster.drive(
-        cluster.node('a').setMembers(Object.fromEntries([...nodeIds].map((id) => [id, 'none'])), {
-          partitions: [partitionId],
-        }),
-      );
-    await place(1, 'de');
-    await place(2, 'abc');
-    await spoil(cluster, 2);
-    await deploy(cluster, picky);
-    await cluster.run(10 * electionMs);
-    await assertHeldBack(cluster, /partition 2 .* on "[de]": key \d is two/);
-    for (const nodeId of 'de') await cluster.crash(nodeId);
-    await cluster.run(10 * electionMs);
-    const key = keys.find((each) => cluster.node('a').partitionOf(each) === 1) ?? '';
-    await assert.rejects(cluster.drive(cluster.node('a').service(picky).reset({ key })), {
-      code: 'MACHINE_VERSION',
-      message: /"d" is down/,
-    });
-  },
-);
+test('a partition on other nodes holds all back, also while none of them answers (slow)', async () => {
+  await using cluster = await countedCluster({ nodes: 5, partitions: 2 });
+  const place = (partitionId: number, nodeIds: string) =>
+    cluster.drive(
+      cluster.node('a').setMembers(Object.fromEntries([...nodeIds].map((id) => [id, 'none'])), {
+        partitions: [partitionId],
+      }),
+    );
+  await place(1, 'de');
+  await place(2, 'abc');
+  await spoil(cluster, 2);
+  await deploy(cluster, picky);
+  await cluster.run(10 * electionMs);
+  await assertHeldBack(cluster, /partition 2 .* on "[de]": key \d is two/);
+  for (const nodeId of 'de') await cluster.crash(nodeId);
+  await cluster.run(10 * electionMs);
+  const key = keys.find((each) => cluster.node('a').partitionOf(each) === 1) ?? '';
+  await assert.rejects(cluster.drive(cluster.node('a').service(picky).reset({ key })), {
+    code: 'MACHINE_VERSION',
+    message: /"d" is down/,
+  });
+});
 
-test(
-  'splits, merges, new partitions and new leaders do not lead past a failure',
-  slow,
-  async () => {
-    await using cluster = await countedCluster({ partitions: 2 });
-    await spoil(cluster, 2);
-    await deploy(cluster, picky);
-    const node = cluster.node('a');
-    for (const change of [
-      () => cluster.drive(node.splitPartition(2)),
-      () => cluster.drive(node.splitPartition(1)),
-      () => cluster.drive(node.mergePartitions(2, 3)),
-      () => cluster.drive(node.createPartition()),
-      () => cluster.makeLeader('b', 1),
-      () => cluster.makeLeader('c', 1),
-    ]) {
-      await change();
-      await cluster.run(35 * electionMs);
-      await assertHeldBack(cluster, /is two/);
-    }
-    await deploy(cluster, secondWith(inHundredths));
-    await cluster.run(10 * electionMs);
-    assert.deepEqual(await statusOf(cluster), [[2], '']);
-  },
-);
+test('splits, merges, new partitions and new leaders do not lead past a failure (slow)', async () => {
+  await using cluster = await countedCluster({ partitions: 2 });
+  await spoil(cluster, 2);
+  await deploy(cluster, picky);
+  const node = cluster.node('a');
+  for (const change of [
+    () => cluster.drive(node.splitPartition(2)),
+    () => cluster.drive(node.splitPartition(1)),
+    () => cluster.drive(node.mergePartitions(2, 3)),
+    () => cluster.drive(node.createPartition()),
+    () => cluster.makeLeader('b', 1),
+    () => cluster.makeLeader('c', 1),
+  ]) {
+    await change();
+    await cluster.run(35 * electionMs);
+    await assertHeldBack(cluster, /is two/);
+  }
+  await deploy(cluster, secondWith(inHundredths));
+  await cluster.run(10 * electionMs);
+  assert.deepEqual(await statusOf(cluster), [[2], '']);
+});
 
-test(
-  'slow trials of many partitions lead to the switch, and are not repeated under a hold',
-  slow,
-  async () => {
-    let trialCount = 0;
-    const machine = secondWith(inHundredths);
-    await using cluster = await countedCluster({ partitions: 6 });
-    const lengthy = () => ({
-      ...machine(),
-      async tryVersion() {
-        trialCount += 1;
-        await new Promise<void>((resolve) => cluster.time.setTimer(3 * electionMs, resolve));
-      },
-    });
-    await deploy(cluster, lengthy, { holdVersions });
-    await cluster.run(25 * electionMs);
-    assert.equal(trialCount, 18);
-    const { type, data } = v1.encode({ name: 'add', input: { key: 'k' } });
-    await cluster.drive(cluster.node('a').replicate(1, type, data));
-    await cluster.run(125 * electionMs);
-    assert.equal(trialCount, 18);
-    await deploy(cluster, lengthy);
-    const versions = () =>
-      cluster
-        .node('a')
-        .status()
-        .partitions.map((each) => each.machineVersion);
-    const isSwitched = () => versions().filter((version) => version === 2).length === 6;
-    await cluster.until(isSwitched, 'all have switched', 100 * electionMs);
-    // A leader tries once more if its last trial is old, and entries have come since.
-    assert.ok(trialCount <= 18 + 18 + 6, `${trialCount} trials`);
-  },
-);
+test('slow trials of many partitions lead to the switch, and are not repeated under a hold (slow)', async () => {
+  let trialCount = 0;
+  const machine = secondWith(inHundredths);
+  await using cluster = await countedCluster({ partitions: 6 });
+  const lengthy = () => ({
+    ...machine(),
+    async tryVersion() {
+      trialCount += 1;
+      await new Promise<void>((resolve) => cluster.time.setTimer(3 * electionMs, resolve));
+    },
+  });
+  await deploy(cluster, lengthy, { holdVersions });
+  await cluster.run(25 * electionMs);
+  assert.equal(trialCount, 18);
+  const { type, data } = v1.encode({ name: 'add', input: { key: 'k' } });
+  await cluster.drive(cluster.node('a').replicate(1, type, data));
+  await cluster.run(125 * electionMs);
+  assert.equal(trialCount, 18);
+  await deploy(cluster, lengthy);
+  const versions = () =>
+    cluster
+      .node('a')
+      .status()
+      .partitions.map((each) => each.machineVersion);
+  const isSwitched = () => versions().filter((version) => version === 2).length === 6;
+  await cluster.until(isSwitched, 'all have switched', 100 * electionMs);
+  // A leader tries once more if its last trial is old, and entries have come since.
+  assert.ok(trialCount <= 18 + 18 + 6, `${trialCount} trials`);
+});
 
 test('a failed migration of SQLite names its statement, or its row', async () => {
   const tables = 'CREATE TABLE p (id PRIMARY KEY); CREATE TABLE t (id REFERENCES p)';

@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { thresholds } from '../../src/base/thresholds.ts';
 import { follow } from '../support/counters.ts';
 import { outbox, stores, texts } from '../support/outbox.ts';
-import { slow } from '../support/test-size.ts';
 
 type Cluster = Awaited<ReturnType<typeof outbox>>;
 
@@ -83,23 +82,19 @@ for (const store of stores) {
   });
 }
 
-test(
-  'a consumer is stuck when one event has waited for long, also in a partition without writes',
-  slow,
-  async () => {
-    await using cluster = await outbox({
-      journal: { keptBytes: 1_024 },
-      settings: { tickMs: 2_000, proposalTimeoutMs: 60_000 },
-    });
-    const items = cluster.node('a').subscribe(cluster.machine, { consumer: 'mails' });
-    await cluster.send('say', ['a1']);
-    await cluster.drive(items.next().then(() => items.return()));
-    await cluster.run(thresholds.consumerDelayMs - 10_000);
-    assert.deepEqual(await cluster.findings(), []);
-    await cluster.run(10_000);
-    assert.deepEqual(await cluster.findings(), ['consumer-stuck warning']);
-  },
-);
+test('a consumer is stuck when one event has waited for long, also in a partition without writes (slow)', async () => {
+  await using cluster = await outbox({
+    journal: { keptBytes: 1_024 },
+    settings: { tickMs: 2_000, proposalTimeoutMs: 60_000 },
+  });
+  const items = cluster.node('a').subscribe(cluster.machine, { consumer: 'mails' });
+  await cluster.send('say', ['a1']);
+  await cluster.drive(items.next().then(() => items.return()));
+  await cluster.run(thresholds.consumerDelayMs - 10_000);
+  assert.deepEqual(await cluster.findings(), []);
+  await cluster.run(10_000);
+  assert.deepEqual(await cluster.findings(), ['consumer-stuck warning']);
+});
 
 /** A cluster whose journal has the rules of generation 6, and one of whose nodes holds them. */
 async function heldCluster(): Promise<Cluster> {
@@ -114,30 +109,26 @@ async function wayBack(cluster: Cluster): Promise<number> {
   return (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
 }
 
-test(
-  'a journal keeps the earlier rules while a member holds them, and a consumer waits for the upgrade',
-  slow,
-  async () => {
-    await using cluster = await heldCluster();
-    await cluster.send('say', ['a1']);
-    for (let round = 0; round < 3; round++) {
-      await cluster.send('deny', texts(20));
-      await cluster.run(100);
-    }
-    assert.equal(await mailsOf(cluster), 'CURSOR_GONE');
-    const errors: { code?: string }[] = [];
-    const onError = (error: unknown) => errors.push(error as Error & { code: string });
-    const options = { consumer: 'new', from: 'now', timeoutMs: 500, onError } as const;
-    const { seen } = cluster.consume(() => {}, options);
-    await cluster.run(700);
-    await cluster.send('say', ['a2']);
-    assert.deepEqual([errors[0]?.code, seen, await wayBack(cluster)], ['UPGRADE_NEEDED', [], 6]);
-    await cluster.restart('c', { holdGeneration: 7 });
-    await cluster.until(() => seen.length > 0, 'the consumer runs');
-    assert.deepEqual([seen, await wayBack(cluster)], [['a2#1'], 7]);
-    assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
-  },
-);
+test('a journal keeps the earlier rules while a member holds them, and a consumer waits for the upgrade (slow)', async () => {
+  await using cluster = await heldCluster();
+  await cluster.send('say', ['a1']);
+  for (let round = 0; round < 3; round++) {
+    await cluster.send('deny', texts(20));
+    await cluster.run(100);
+  }
+  assert.equal(await mailsOf(cluster), 'CURSOR_GONE');
+  const errors: { code?: string }[] = [];
+  const onError = (error: unknown) => errors.push(error as Error & { code: string });
+  const options = { consumer: 'new', from: 'now', timeoutMs: 500, onError } as const;
+  const { seen } = cluster.consume(() => {}, options);
+  await cluster.run(700);
+  await cluster.send('say', ['a2']);
+  assert.deepEqual([errors[0]?.code, seen, await wayBack(cluster)], ['UPGRADE_NEEDED', [], 6]);
+  await cluster.restart('c', { holdGeneration: 7 });
+  await cluster.until(() => seen.length > 0, 'the consumer runs');
+  assert.deepEqual([seen, await wayBack(cluster)], [['a2#1'], 7]);
+  assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
+});
 
 test('the upgrade of the nodes leaves a journal as it is, until refusals crowd it', async () => {
   await using cluster = await heldCluster();

@@ -6,7 +6,6 @@ import { type TestContext, test } from 'node:test';
 import { defineMachine, openNode } from '../../src/index.ts';
 import { folder } from '../support/backups.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
-import { slow } from '../support/test-size.ts';
 
 /** `factor` stands for what a runtime computes in its own way. */
 function summing(factor: number) {
@@ -134,24 +133,20 @@ test('a snapshot that fails or never ends costs the stop a bounded time, and no 
   }
 });
 
-test(
-  'a node in a worker thread leaves nothing to replay, and keeps the outcomes',
-  slow,
-  async (t) => {
-    const options = { data: await folder(t), worker: true, logger() {} };
-    const before = await openNode({ ...options, stateMachine: once });
-    for (const each of [3, -1])
-      await before
-        .partition(1, once)
-        .replicate(each, { retry: true })
-        .catch(() => {});
-    await before.close();
-    await using node = await openNode({ ...options, stateMachine: twice });
-    const handle = node.partition(1, twice);
-    assert.equal(await handle.read(({ sum }) => sum), 3);
-    const outcomes: string[] = [];
-    for await (const { outcome } of handle.entries({ from: 1 }))
-      if (outcomes.push(outcome) === 2) break;
-    assert.deepEqual(outcomes, ['applied', 'refused']);
-  },
-);
+test('a node in a worker thread leaves nothing to replay, and keeps the outcomes (slow)', async (t) => {
+  const options = { data: await folder(t), worker: true, logger() {} };
+  const before = await openNode({ ...options, stateMachine: once });
+  for (const each of [3, -1])
+    await before
+      .partition(1, once)
+      .replicate(each, { retry: true })
+      .catch(() => {});
+  await before.close();
+  await using node = await openNode({ ...options, stateMachine: twice });
+  const handle = node.partition(1, twice);
+  assert.equal(await handle.read(({ sum }) => sum), 3);
+  const outcomes: string[] = [];
+  for await (const { outcome } of handle.entries({ from: 1 }))
+    if (outcomes.push(outcome) === 2) break;
+  assert.deepEqual(outcomes, ['applied', 'refused']);
+});

@@ -1,5 +1,6 @@
-// Takes generated schemas and statements through splits, merges, migrations and restores. No replica
-// may stop, the two replicas of a partition must agree, and the rows must be those of a plain SQLite.
+// Takes generated schemas and statements through splits, merges, migrations and restores. No
+// replica may stop, the two replicas of a partition must agree, and the rows must be those of a
+// plain SQLite.
 
 import assert from 'node:assert/strict';
 import type { DatabaseSync } from 'node:sqlite';
@@ -36,7 +37,9 @@ type Definition = Parameters<typeof sqliteReplica>[0];
 /** What a command needs of a database. */
 type Sql = Pick<Database, 'prepare' | 'transaction'>;
 
-/** Owns `generatedKeys[from … end - 1]`. The first replica gets batches, the other single entries. */
+/**
+ * Owns `generatedKeys[from … end - 1]`. The first replica gets batches, the other single entries.
+ */
 interface Partition {
   from: number;
   end: number;

@@ -24,7 +24,6 @@ import { upkeepLimits } from '../../src/sqlite/upkeep.ts';
 import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
-import { slow } from '../support/test-size.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), "kommander-health it's 100%-"));
 after(() => fs.rmSync(root, { recursive: true }));
@@ -153,23 +152,19 @@ for (const [finder, meet] of Object.entries<(cluster: Fixture) => Promise<void>>
   backup: async (cluster) => assert.match(await backupOf(cluster, 'c'), /note 30 /),
   scan: (cluster) => cluster.run(upkeepLimits.firstScanMs + 2 * upkeepLimits.tickMs),
 }))
-  test(
-    `a leader whose damage a ${finder} finds hands over, and is rebuilt`,
-    finder === 'command' ? slow : {},
-    async () => {
-      await using cluster = await opened(3);
-      await cluster.tamper('c', spoil);
-      await cluster.makeLeader('c');
-      await meet(cluster);
-      await cluster.until(() => cluster.logged('c', 'replica-rebuilt') === 1, 'c is rebuilt');
-      assert.notEqual(await cluster.leader(), 'c');
-      assert.ok(fs.existsSync(`${cluster.pathOf('c')}.damaged`));
-      assert.ok(cluster.logged('c', 'database-damaged') > 0);
-      await cluster.drive(cluster.at('c').add(1));
-      await cluster.assertEqual();
-      assert.equal(cluster.logged('c', 'replica-stopped'), 0);
-    },
-  );
+  test(`a leader whose damage a ${finder} finds hands over, and is rebuilt${finder === 'command' ? ' (slow)' : ''}`, async () => {
+    await using cluster = await opened(3);
+    await cluster.tamper('c', spoil);
+    await cluster.makeLeader('c');
+    await meet(cluster);
+    await cluster.until(() => cluster.logged('c', 'replica-rebuilt') === 1, 'c is rebuilt');
+    assert.notEqual(await cluster.leader(), 'c');
+    assert.ok(fs.existsSync(`${cluster.pathOf('c')}.damaged`));
+    assert.ok(cluster.logged('c', 'database-damaged') > 0);
+    await cluster.drive(cluster.at('c').add(1));
+    await cluster.assertEqual();
+    assert.equal(cluster.logged('c', 'replica-stopped'), 0);
+  });
 
 for (const [what, change] of Object.entries<(path: string) => void>({
   'without its first page': (path) => zero(path, 0),
@@ -189,32 +184,28 @@ for (const [change, isFirst] of [
   ['merge', true],
   ['merge', false],
 ] as const)
-  test(
-    `a ${change} that meets damage in its ${isFirst ? 'first' : 'second'} partition stops no replica`,
-    slow,
-    async () => {
-      await using cluster = await opened(3);
-      const { drive, node } = cluster;
-      if (change === 'merge') await drive(node('a').splitPartition(1));
-      const ownId = node('a').partitionOf('me', notes);
-      // Without a later entry, a start would restore the snapshot of the split.
-      await drive(cluster.at('c').add(0));
-      await cluster.tamper('c', (path) => spoil(path.replace('-1.sqlite', `-${ownId}.sqlite`)));
-      const otherId = 3 - ownId;
-      if (change === 'split') await drive(node('a').splitPartition(1));
-      else if (isFirst) await drive(node('a').mergePartitions(ownId, otherId));
-      else await drive(node('a').mergePartitions(otherId, ownId));
-      await cluster.drive(cluster.at('c').add(1));
-      await cluster.run(20 * electionMs);
-      for (const _ of ['running', 'restarted']) {
-        assert.equal(await cluster.count('c'), 41);
-        assert.equal((await drive(node('a').verify())).outcome, 'equal');
-        assert.deepEqual(await cluster.found('a'), []);
-        await cluster.tamper('c', () => {});
-      }
-      assert.ok(cluster.logged('c', 'database-damaged') > 0);
-    },
-  );
+  test(`a ${change} that meets damage in its ${isFirst ? 'first' : 'second'} partition stops no replica (slow)`, async () => {
+    await using cluster = await opened(3);
+    const { drive, node } = cluster;
+    if (change === 'merge') await drive(node('a').splitPartition(1));
+    const ownId = node('a').partitionOf('me', notes);
+    // Without a later entry, a start would restore the snapshot of the split.
+    await drive(cluster.at('c').add(0));
+    await cluster.tamper('c', (path) => spoil(path.replace('-1.sqlite', `-${ownId}.sqlite`)));
+    const otherId = 3 - ownId;
+    if (change === 'split') await drive(node('a').splitPartition(1));
+    else if (isFirst) await drive(node('a').mergePartitions(ownId, otherId));
+    else await drive(node('a').mergePartitions(otherId, ownId));
+    await cluster.drive(cluster.at('c').add(1));
+    await cluster.run(20 * electionMs);
+    for (const _ of ['running', 'restarted']) {
+      assert.equal(await cluster.count('c'), 41);
+      assert.equal((await drive(node('a').verify())).outcome, 'equal');
+      assert.deepEqual(await cluster.found('a'), []);
+      await cluster.tamper('c', () => {});
+    }
+    assert.ok(cluster.logged('c', 'database-damaged') > 0);
+  });
 
 test('a damaged replica keeps its vote, so that two of three nodes go on', async () => {
   await using cluster = await opened(3);
@@ -226,7 +217,7 @@ test('a damaged replica keeps its vote, so that two of three nodes go on', async
   assert.equal(await cluster.count('c'), 41);
 });
 
-test('damage reaches no peer, and the attempts to rebuild end', slow, async () => {
+test('damage reaches no peer, and the attempts to rebuild end (slow)', async () => {
   using _ = lowered(healingLimits, { attemptsMax: 2 });
   await using cluster = await opened(2);
   for (const nodeId of cluster.nodeIds) await cluster.tamper(nodeId, spoil);
@@ -268,7 +259,7 @@ test('no write is lost when the write-ahead log is deleted', async () => {
   assert.equal(await cluster.count('a'), 42);
 });
 
-test('a replica whose database is deleted while it runs is rebuilt', slow, async () => {
+test('a replica whose database is deleted while it runs is rebuilt (slow)', async () => {
   await using cluster = await opened(3);
   fs.rmSync(cluster.pathOf('c'));
   await cluster.until(() => cluster.logged('c', 'replica-rebuilt') === 1, 'c is rebuilt');
@@ -309,7 +300,7 @@ test('the only replica refuses writes while its database has no room, and so doe
   assert.equal(await cluster.count('a'), 80);
 });
 
-test('a restore and a merge wait for room too', slow, async (t) => {
+test('a restore and a merge wait for room too (slow)', async (t) => {
   await using cluster = await opened(3);
   const { drive, node } = cluster;
   const appending = t.mock.method(inlineDisk, 'append');
@@ -367,38 +358,34 @@ test('deleted rows give their room back and are in no backup, and the others kee
 });
 
 for (const worker of [false, true])
-  test(
-    `a database of 0.3.0 shrinks, and damage is reported, ${worker ? 'with' : 'without'} a worker thread`,
-    slow,
-    async () => {
-      const data = fs.mkdtempSync(join(root, 'real-'));
-      const options = { data, machines: { notes }, tickMs: 20, logger: () => {}, worker };
-      const path = (): string =>
-        join(data, 'state', fs.readdirSync(join(data, 'state')).sort()[0] as string);
-      const using = async (use: (service: ServiceHandle<typeof notes>) => Promise<void>) => {
-        await using node = await openNode(options);
-        await use(node.service(notes));
-      };
-      const asOf030 = (): void => {
-        const database = new (loadSqlite().DatabaseSync)(path());
-        database.exec('PRAGMA auto_vacuum = NONE; VACUUM');
-        database.close();
-      };
-      await using(async (service) => void (await service.add(4_000)));
-      asOf030();
-      await using(async (service) => {
-        await service.drop(2_000);
-        assert.equal(await service.add(1), 2_001);
-      });
-      assert.ok(fs.statSync(path()).size < 2_500_000);
-      await using(async (service) => assert.equal(await service.first(), 2_001));
-      zero(path(), fs.readFileSync(path()).indexOf('note 3000 '));
+  test(`a database of 0.3.0 shrinks, and damage is reported, ${worker ? 'with' : 'without'} a worker thread (slow)`, async () => {
+    const data = fs.mkdtempSync(join(root, 'real-'));
+    const options = { data, machines: { notes }, tickMs: 20, logger: () => {}, worker };
+    const path = (): string =>
+      join(data, 'state', fs.readdirSync(join(data, 'state')).sort()[0] as string);
+    const using = async (use: (service: ServiceHandle<typeof notes>) => Promise<void>) => {
       await using node = await openNode(options);
-      const failure = { code: 'APPLY_FAILED', message: /is damaged/ };
-      await assert.rejects(saveBackup(node.backup(), `${data}-backup`), failure);
-      await assert.rejects(node.service(notes).rowids(), failure);
-    },
-  );
+      await use(node.service(notes));
+    };
+    const asOf030 = (): void => {
+      const database = new (loadSqlite().DatabaseSync)(path());
+      database.exec('PRAGMA auto_vacuum = NONE; VACUUM');
+      database.close();
+    };
+    await using(async (service) => void (await service.add(4_000)));
+    asOf030();
+    await using(async (service) => {
+      await service.drop(2_000);
+      assert.equal(await service.add(1), 2_001);
+    });
+    assert.ok(fs.statSync(path()).size < 2_500_000);
+    await using(async (service) => assert.equal(await service.first(), 2_001));
+    zero(path(), fs.readFileSync(path()).indexOf('note 3000 '));
+    await using node = await openNode(options);
+    const failure = { code: 'APPLY_FAILED', message: /is damaged/ };
+    await assert.rejects(saveBackup(node.backup(), `${data}-backup`), failure);
+    await assert.rejects(node.service(notes).rowids(), failure);
+  });
 
 test('every connection that writes asks for the full sync of macOS', async (t) => {
   await using cluster = await opened(1);

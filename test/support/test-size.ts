@@ -27,6 +27,3 @@ export function seedsOf(quickCount: number, fullCount: number): readonly number[
 export const onlyInSoak: { readonly skip: string | false } = {
   skip: !isFullSize && 'it is slow: npm run soak',
 };
-
-/** Options of a test that is slow by nature. */
-export const slow: { readonly skip?: string | false } = onlyInSoak;

@@ -73,7 +73,9 @@ export class LineCutter {
   }
 }
 
-/** The bytes of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE. */
+/**
+ * The bytes of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE.
+ */
 export class HeldText {
   #rest: Uint8Array[] = [];
   #restBytes = 0;

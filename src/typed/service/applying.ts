@@ -45,7 +45,9 @@ export interface Replica {
   readonly store: ServiceStore;
   readonly instance: Instance<object>;
   readonly failedTimers: FailedTimers;
-  /** A consumer has asked for what only an upgraded journal has. It tells the leader, not the state. */
+  /**
+   * A consumer has asked for what only an upgraded journal has. It tells the leader, not the state.
+   */
   isUpgradeAsked?: true;
 }
 

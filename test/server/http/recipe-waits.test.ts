@@ -1,5 +1,5 @@
-// Waits for jobs and locks in virtual time: how many requests they cost a client, and what becomes of
-// a place in a line. The routes of a real node are called without a socket.
+// Waits for jobs and locks in virtual time: how many requests they cost a client, and what becomes
+// of a place in a line. The routes of a real node are called without a socket.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -19,7 +19,9 @@ export interface TrialRequest {
   readonly version: number;
 }
 
-/** A failure holds for this many election timeouts, and this many times as long as its trial took. */
+/**
+ * A failure holds for this many election timeouts, and this many times as long as its trial took.
+ */
 const failedFactor = 30;
 /** A pass holds this many times as long as the trials of all partitions take on this node. */
 const passedFactor = 10;

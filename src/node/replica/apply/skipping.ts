@@ -1,5 +1,6 @@
-// What a replica does with its entries while its store is unusable (`store-troubles.ts`). It goes on
-// through its log, for the changes of members, and so that a copy of a later state can be installed.
+// What a replica does with its entries while its store is unusable (`store-troubles.ts`). It goes
+// on through its log, for the changes of members, and so that a copy of a later state can be
+// installed.
 
 import type { LogIndex } from '../../../raft/types.ts';
 import { systemTypes } from '../../shared/index.ts';

@@ -73,7 +73,9 @@ export function noteLeaderPosition(
   watch(replicas, partition);
 }
 
-/** Keeps what a leader knows of its peers beyond its term, and forgets the replicas that have left. */
+/**
+ * Keeps what a leader knows of its peers beyond its term, and forgets the replicas that have left.
+ */
 export function notePeerPositions({ raft, lag }: Partition): void {
   for (const id of lag.peerIndexes?.keys() ?? [])
     if (!raft.progress.has(id)) lag.peerIndexes?.delete(id);

@@ -17,7 +17,8 @@ const smallShare = 1 / 64;
 const slack = 0.03;
 /**
  * Small states are not refused below this fullness, so the application may fill its memory slowly.
- * Other states are always refused from here on, so that restarts do not raise the mark step by step.
+ * Other states are always refused from here on, so that restarts do not raise the mark step by
+ * step.
  */
 const toleratedFullness = 1.06;
 

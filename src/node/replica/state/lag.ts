@@ -23,9 +23,9 @@ export interface Lag {
    */
   missedIndex: LogIndex | undefined;
   /**
-   * The committed entries that other replicas were last known to have: from their appends while they
-   * led, or from their answers while this replica led. A new leader hears nothing from one that is
-   * down.
+   * The committed entries that other replicas were last known to have: from their appends while
+   * they led, or from their answers while this replica led. A new leader hears nothing from one
+   * that is down.
    */
   peerIndexes: Map<ReplicaId, LogIndex> | undefined;
   /** The verdicts in a row that have found the replica lagging. */

@@ -22,7 +22,9 @@ import { rebuildFrom, rebuildMsMax } from './rebuilding.ts';
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
   attemptsMax: 10,
-  /** After so long without damage, the count begins anew. A failing disk must not load the peers. */
+  /**
+   * After so long without damage, the count begins anew. A failing disk must not load the peers.
+   */
   forgetMs: 3_600_000,
   /** Rebuilds that a node runs at a time. */
   underWayMax: 2,

@@ -1,5 +1,5 @@
-// Gives a consumer or hold the settings that only an upgraded journal has. A partition whose journal
-// is not upgraded refuses the step, and its leader takes that for the demand to upgrade it.
+// Gives a consumer or hold the settings that only an upgraded journal has. A partition whose
+// journal is not upgraded refuses the step, and its leader takes that for the demand to upgrade it.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { allHashes } from '../../../base/hash-spans.ts';

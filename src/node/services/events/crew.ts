@@ -53,7 +53,9 @@ export interface Place {
   readonly isSuspect: boolean;
 }
 
-/** Reserves a place, unless the shift has one. Otherwise it queues, and is woken when to ask again. */
+/**
+ * Reserves a place, unless the shift has one. Otherwise it queues, and is woken when to ask again.
+ */
 export function tryReserve(shift: Shift, isSuspect: boolean): boolean {
   const { crew } = shift;
   if (shift.place !== undefined) return true;

@@ -3,12 +3,7 @@
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
 import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
-import type {
-  ConsumeOptions,
-  EventMethods,
-  SubscribeOptions,
-  WaitOptions,
-} from '../../shared/index.ts';
+import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-handles.ts';
@@ -50,7 +45,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       const access = accessTo(ownerOf(), machine);
       if (typeof given !== 'function') throw badArgument('handler', given);
       const handler = given as Work['handler'];
-      const settings = await consumeSettings(access.versions, options as ConsumeOptions);
+      const settings = await consumeSettings(access.versions, options);
       await consume({ ...settings, access, handler, newRunner });
     },
     async failedEvents(machine, consumer, options) {

@@ -92,10 +92,16 @@ async function lookAt(shift: Shift): Promise<Look | undefined> {
   const { alarms, access } = subscription;
   shift.isRung = false;
   const state = await stateOf(shift);
-  if (state === undefined) return void alarms.ring(range);
+  if (state === undefined) {
+    alarms.ring(range);
+    return undefined;
+  }
   alarms.ringAfter(range, state.index);
   const claimedMs = busyMs(access, state, shift.runner);
-  if (claimedMs > 0) return void alarms.ringIn(range, Math.max(retryPauseMs, claimedMs));
+  if (claimedMs > 0) {
+    alarms.ringIn(range, Math.max(retryPauseMs, claimedMs));
+    return undefined;
+  }
   overlay(done, range, state.positions, Math.max);
   const timeMs = timeMsOf(shift, state);
   const failing = state.deliveries?.failures ?? [];
@@ -107,7 +113,10 @@ async function lookAt(shift: Shift): Promise<Look | undefined> {
   const ahead = only(done, range);
   overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : beyondAll));
   const page = await readPage(subscription, range, 'records', ahead);
-  if (page === undefined) return void alarms.ring(range);
+  if (page === undefined) {
+    alarms.ring(range);
+    return undefined;
+  }
   const tasks = page.records
     .map((record) => ({ record, ...placeOf(access, page, record) }))
     .filter(({ hash }) => spanAt(open, hash).value > 0);

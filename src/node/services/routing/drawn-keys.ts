@@ -16,7 +16,9 @@ export interface Draw {
 
 /** A key counts as fixed if this many further runs of the schema give the same hash. */
 const confirmationCount = 2;
-/** The pause after a run that has given the same hash again, so that a key from the clock changes. */
+/**
+ * The pause after a run that has given the same hash again, so that a key from the clock changes.
+ */
 const pauseMs = 2;
 /** In multiples of the draws that are needed on average. Random keys miss once in 10^10 calls. */
 const patienceFactor = 24;

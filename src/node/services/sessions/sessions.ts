@@ -148,7 +148,8 @@ async function writeIn(services: Services, session: OwnSession, call: Call): Pro
     if (submission.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may
-    // begin anew. A key's stamp rises no further than it must, because the key may yet be forgotten.
+    // begin anew. A key's stamp rises no further than it must, because the key may yet be
+    // forgotten.
     stamp = Math.max(stamp + 1, forgottenStamp + 1, isKeyed ? 0 : services.time.hybrid.now());
     if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }

@@ -10,7 +10,10 @@ import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
-/** The attempts to rebuild one damaged replica. Times are on the monotonic clock. @owner services/comparison */
+/**
+ * The attempts to rebuild one damaged replica. Times are on the monotonic clock.
+ * @owner services/comparison
+ */
 export interface Healing {
   count: number;
   dueMs: number;

@@ -195,7 +195,7 @@ export interface NodeOptions {
   readonly sessionsMax?: number;
   /**
    * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back)
-   * to this generation of releases. Range: 1 to 6. Default: 6.
+   * to this generation of releases. Range: 1 to 7. Default: 7.
    */
   readonly holdGeneration?: number;
   /**

@@ -5,8 +5,8 @@ import type { Timestamp } from '../../../ports/clock.ts';
 export interface TimeMethods {
   /**
    * A timestamp that is greater than all that this node has drawn or merged, and less than those
-   * that it gives to later entries, unless those of a service have gone back with a corrected clock.
-   * Two nodes may draw the same one.
+   * that it gives to later entries, unless those of a service have gone back with a corrected
+   * clock. Two nodes may draw the same one.
    *
    * @throws NODE_CLOSED
    */

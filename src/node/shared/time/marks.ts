@@ -23,7 +23,9 @@ export interface StoredTime {
   readonly floor: Timestamp;
   /** The last mark, if it is above `floor`. */
   readonly leadingMark: Timestamp | undefined;
-  /** The highest timestamp of an entry, as of the last write at which that was ahead of the time. */
+  /**
+   * The highest timestamp of an entry, as of the last write at which that was ahead of the time.
+   */
   readonly highest: Timestamp;
 }
 

@@ -20,7 +20,9 @@ export function risingTimestamp(time: Timekeeping, count = 1): Timestamp {
   return first;
 }
 
-/** Notes the timestamps of entries that this node stores, because it may lead after their leader. */
+/**
+ * Notes the timestamps of entries that this node stores, because it may lead after their leader.
+ */
 export function noteTimestamps(time: Timekeeping, entries: readonly Entry[]): void {
   let { highest } = time;
   try {

@@ -17,7 +17,9 @@ export interface Timekeeping {
   readonly clock: Clock;
   readonly steady: SteadyClock;
   readonly hybrid: NodeHybridClock;
-  /** The highest timestamp of any entry that this node knows, or that it has drawn (`rising.ts`). */
+  /**
+   * The highest timestamp of any entry that this node knows, or that it has drawn (`rising.ts`).
+   */
   highest: Timestamp;
   /** Present while the marks of the store are ahead of the timestamps. */
   leadingMark: LeadingMark | undefined;

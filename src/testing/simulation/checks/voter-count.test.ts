@@ -1,4 +1,5 @@
-// When the rule on voters lets a joining node lose its vote. The world has only what the rule reads.
+// When the rule on voters lets a joining node lose its vote. The world has only what the rule
+// reads.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
