@@ -51,7 +51,9 @@ test(
     const checked = said.trimEnd().split('\n');
     assert.deepEqual(
       checked.map((line) => /^ok +(\w+) /.exec(line)?.[1]),
-      [...releases].flatMap(([commit, generation]) => Array(lineCountOf(generation)).fill(commit)),
+      [...releases].flatMap(([commit, generation]) =>
+        Array<string>(lineCountOf(generation)).fill(commit),
+      ),
       said,
     );
   },

@@ -87,6 +87,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   recipes: [
     'index',
     'base/errors',
+    'base/error-text',
     'ports/call-options',
     'ports/clock',
     'time/timestamp',

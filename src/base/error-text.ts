@@ -25,19 +25,23 @@ export function errorText(thrown: unknown): string {
 }
 
 const causedBy = '; caused by ';
+const noText = 'an error that has no text';
 
 function ownText(error: unknown): string {
   try {
     const isObject = typeof error === 'object' && error !== null;
-    const isBare = isObject && (error.toString === undefined || isBareText(String(error)));
-    return (isBare ? objectText(error) : String(error)).slice(0, errorTextLengthMax);
+    const text = isObject && error.toString === undefined ? '[object ' : textOf(error);
+    return (isObject && text.startsWith('[object ') ? objectText(error) : text).slice(
+      0,
+      errorTextLengthMax,
+    );
   } catch {
-    return 'an error that has no text';
+    return noText;
   }
 }
 
-function isBareText(text: string): boolean {
-  return text.startsWith('[object ');
+function textOf(value: unknown): string {
+  return String(value);
 }
 
 /** The fields that tell what went wrong. Others may hold a request with its credentials. */
@@ -58,11 +62,11 @@ function objectText(error: object): string {
   const plain = (names: readonly string[]): string[] =>
     names.flatMap((name) => {
       const value: unknown = Reflect.get(error, name);
-      return Object(value) === value || value === undefined ? [] : `${name}: ${String(value)}`;
+      return Object(value) === value || value === undefined ? [] : `${name}: ${textOf(value)}`;
     });
   const telling = plain(tellingFields);
   const fields = telling.length > 0 ? telling : plain(Object.keys(error).slice(0, 16));
-  return `{ ${fields.join(', ')} }`;
+  return fields.length > 0 ? `{ ${fields.join(', ')} }` : noText;
 }
 
 /** An `AggregateError` has `errors`, and some clients reject with `{ error }`. */

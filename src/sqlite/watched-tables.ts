@@ -13,9 +13,9 @@ export function watchedTables(
   { timers, journal }: Tables,
   noted: (error: unknown) => unknown,
 ): Tables {
-  const first: TimerTable['first'] = () => {
+  const watched = <Result>(read: () => Result): Result => {
     try {
-      return timers.first();
+      return read();
     } catch (error) {
       throw noted(error);
     }
@@ -28,7 +28,19 @@ export function watchedTables(
     }
   };
   return {
-    timers: { ...timers, first },
-    journal: Object.assign(Object.create(journal) as JournalTable, { after }),
+    timers: { ...timers, first: () => watched(() => timers.first()) },
+    journal: {
+      get byteCount() {
+        return journal.byteCount;
+      },
+      get tally() {
+        return watched(() => journal.tally);
+      },
+      after,
+      eventBytes: (...given) => watched(() => journal.eventBytes(...given)),
+      append: (record) => journal.append(record),
+      dropThrough: (...given) => journal.dropThrough(...given),
+      delete: (record) => journal.delete(record),
+    },
   };
 }

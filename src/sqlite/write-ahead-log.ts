@@ -245,7 +245,11 @@ export class WriteAheadLog {
     return this.exclusively(() =>
       this.#holding(async () => {
         await removeFile(files, files.rewritePath);
-        await this.#track(work).finally(() => removeFile(files, files.rewritePath));
+        try {
+          await this.#track(work);
+        } finally {
+          await removeFile(files, files.rewritePath);
+        }
       }),
     );
   }

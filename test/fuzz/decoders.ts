@@ -25,6 +25,9 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'base/bytes.ts#readUint32': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/control/gossip/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
+  'sqlite/copies.ts#readerOf': 'not from bytes: it opens a connection',
+  'node/services/events/subscription.ts#readPage':
+    'asks a partition; the codec of the answer is fuzzed',
   'server/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
   'node/shared/formats/meta.ts#decodeMetadata':

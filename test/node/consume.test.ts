@@ -47,7 +47,7 @@ for (const store of stores)
     await using cluster = await outbox({ store, nodes: 3 });
     const { drive, machine } = cluster;
     const options = { attempts: 3, backoffMs: 400 };
-    const keys = [...'abcdef'];
+    const keys = 'abcdef'.split('');
     const bad = keys.map((key) => `${key}1`);
     const first = cluster.consume(failAt(...bad), options);
     await cluster.run(50);
@@ -72,8 +72,8 @@ for (const store of stores)
     await drive(node.splitPartition(1));
     const failed = await drive(node.failedEvents(machine, 'mails'));
     assert.deepEqual(
-      failed.map(({ event, attempt, error }) => [event?.data, attempt, error]).sort(),
-      bad.map((text) => [text, 3, `Error: rejected; caused by ${text}`]),
+      failed.map(({ event, attempt, error }) => `${event?.data} ${attempt} ${error}`).sort(),
+      bad.map((text) => `${text} 3 Error: rejected; caused by ${text}`),
     );
     assert.deepEqual(await drive(node.failedEvents(machine, 'mails', { limit: 1 })), [failed[0]]);
     assert.deepEqual(await cluster.findings(), ['events-failed warning']);
@@ -177,7 +177,9 @@ test('without room for a failed event, it is not dropped but tried again', async
   await using cluster = await outbox({ journal: { bytesMax: 1_024 } });
   const { drive, machine } = cluster;
   const node = cluster.node('a');
-  const { seen } = cluster.consume(() => Promise.reject('x'.repeat(2_000)), { attempts: 1 });
+  const { seen } = cluster.consume(() => Promise.reject(new Error('x'.repeat(2_000))), {
+    attempts: 1,
+  });
   await cluster.run(50);
   await cluster.send('say', ['a1', 'a2']);
   await cluster.run(1_500);

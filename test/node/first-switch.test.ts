@@ -88,9 +88,11 @@ test('a partition on other nodes holds all back, also while none of them answers
   await using cluster = await countedCluster({ nodes: 5, partitions: 2 });
   const place = (partitionId: number, nodeIds: string) =>
     cluster.drive(
-      cluster.node('a').setMembers(Object.fromEntries([...nodeIds].map((id) => [id, 'none'])), {
-        partitions: [partitionId],
-      }),
+      cluster
+        .node('a')
+        .setMembers(Object.fromEntries(nodeIds.split('').map((id) => [id, 'none'])), {
+          partitions: [partitionId],
+        }),
     );
   await place(1, 'de');
   await place(2, 'abc');

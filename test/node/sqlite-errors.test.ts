@@ -204,7 +204,10 @@ test('a transaction that awaits fails its command, and leaves no rejection', asy
   const table = sqliteTable('t', { a: text() });
   const insert = (db: Database): unknown => db.run('INSERT INTO t VALUES (1)');
   const mistakes: ((db: Database) => unknown)[] = [
-    (db) => drizzle(drizzleClient(db)).transaction(async (part) => part.insert(table).values({})),
+    (db) =>
+      drizzle(drizzleClient(db)).transaction(
+        async (part) => void (await part.insert(table).values({})),
+      ),
     (db) => db.transaction(async () => [await Promise.resolve(insert(db)), insert(db)]),
     (db) => db.transaction(async () => [insert(db), insert(db)]),
   ];
@@ -228,7 +231,7 @@ test('temporary files go beside the database that is at work', async (t) => {
   const used = (): unknown => outside.prepare('PRAGMA temp_store_directory').get();
   const found = [await one.write(used), await other.write(used), await one.read(used)];
   assert.deepEqual(
-    found.map((row) => Object.values(row as object)[0]),
+    found.map((row) => Object.values(row as Record<string, unknown>)[0]),
     [...directories, directories[0]],
   );
 });

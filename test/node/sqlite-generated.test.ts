@@ -253,7 +253,7 @@ async function migrate(world: World): Promise<void> {
   });
   plain.exec('PRAGMA foreign_keys = ON');
   const refusal = trials.find((trial) => trial.status === 'rejected');
-  assert.equal(refusal !== undefined, outcome === 'failed', refusal?.reason);
+  assert.equal(refusal !== undefined, outcome === 'failed', String(refusal?.reason));
   if (refusal !== undefined) return;
   for (const partition of partitions)
     if (random.below(2) === 0) await switchTo(world, partition, to);

@@ -87,6 +87,7 @@ test('the status names the generation of each node, and who holds each feature b
       'groups bcde',
       'hosts bcde',
       'services bcde',
+      'journals bcde',
     ],
   );
 });
@@ -164,6 +165,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'fingerprints c:hold',
     'gaps c:hold',
     'services c:hold',
+    'journals c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -178,6 +180,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'fingerprints c:hold',
     'gaps c:hold',
     'services c:hold',
+    'journals c:hold',
   ]);
 });
 

@@ -76,7 +76,7 @@ export interface NodeCluster extends AsyncDisposable {
   /** Crashes the node if it runs, and opens another one on its disk. */
   restart(nodeId: NodeId, settings?: Partial<NodeOptions>): Promise<KommanderNode>;
   /** Lets time pass until the promise has settled. */
-  drive<Result>(promise: Promise<Result>, withinMs?: number): Promise<Result>;
+  readonly drive: <Result>(promise: Promise<Result>, withinMs?: number) => Promise<Result>;
   /** As `drive`, and the promise must fail. */
   driveFailure(promise: Promise<unknown>, withinMs?: number): Promise<Error & { code?: string }>;
   run(ms: number): Promise<void>;

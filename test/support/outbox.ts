@@ -49,8 +49,8 @@ export async function outbox({ store = 'memory', journal = {}, ...options }: Out
   await cluster.openAll();
   for (let id = 1; id <= (options.partitions ?? 1); id++) await cluster.leader(id);
   const send = (name: 'say' | 'deny' | 'later', texts: readonly string[]) => {
-    const { attempt } = cluster.node('a').service(machine)[name];
-    return cluster.drive(Promise.all(texts.map((text) => attempt(text))));
+    const call = cluster.node('a').service(machine)[name];
+    return cluster.drive(Promise.all(texts.map((text) => call.attempt(text))));
   };
   return Object.assign(cluster, {
     machine,

@@ -101,7 +101,10 @@ test('the output of etcdctl gives its keys and values, and marks those of leases
     ['config/owner', true],
   ];
   assert.deepEqual(await readAlike(ofEtcd), wanted);
-  assert.deepEqual(await readAlike(JSON.stringify(JSON.parse(ofEtcd).kvs)), wanted);
+  assert.deepEqual(
+    await readAlike(JSON.stringify((JSON.parse(ofEtcd) as { kvs: unknown }).kvs)),
+    wanted,
+  );
   assert.deepEqual(await readAlike('{"header":{"revision":5}}'), []);
   assert.deepEqual(await readAlike('{"kvs":[{"key":"YQ==","value":""}]}'), [['a', Buffer.of()]]);
 });

@@ -103,7 +103,7 @@ async function* itemsOf(source: ImportSource): AsyncGenerator<Iterable<TextItem>
 }
 
 /** What is left of an answer of etcd when its keys are taken out. */
-function isEtcdEnvelope({ header, kvs, count, more, ...others }: Fields): boolean {
+function isEtcdEnvelope({ header, kvs, count: _count, more: _more, ...others }: Fields): boolean {
   const hasKeys = Array.isArray(kvs) ? kvs.length > 0 : (kvs ?? undefined) !== undefined;
   return (header ?? kvs) !== undefined && !hasKeys && Object.keys(others).length === 0;
 }

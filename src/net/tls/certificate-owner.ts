@@ -60,6 +60,11 @@ export function ownerNames(
  * as several.
  */
 function alternativeNames(certificate: X509Certificate): readonly string[] {
-  const text = certificate.subjectAltName ?? '';
-  return text.replaceAll(/"(?:[^"\\]|\\.)*"/g, '').split(', ');
+  try {
+    const text = certificate.subjectAltName ?? '';
+    return text.replaceAll(/"(?:[^"\\]|\\.)*"/g, '').split(', ');
+  } catch {
+    // Newer versions of Node.js throw for a list that is empty or malformed.
+    return [];
+  }
 }

@@ -14,6 +14,8 @@ import { httpStatusOf } from '../../base/http-errors.ts';
 import { errorIn, fieldsIn, strangeAnswer } from '../../client/protocol/answers.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { PartitionsJson } from '../http/json/partitions.ts';
+import { ErrorOfLines } from '../terminal/failure.ts';
+import { oneLine } from '../terminal/table.ts';
 import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
 import type { Target } from './target.ts';
 
@@ -72,8 +74,8 @@ export async function request(
     }
   }
   const telling = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
-  const reasons = errors.map(({ message }) => `\n  ${message}`).join('');
-  throw telling ?? new KommanderError(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
+  const reasons = errors.map(({ message }) => `\n  ${oneLine(message)}`).join('');
+  throw telling ?? new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
 }
 
 /**

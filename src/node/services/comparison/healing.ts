@@ -28,7 +28,7 @@ export const healingLimits = {
   forgetMs: 3_600_000,
   /** Rebuilds that a node runs at a time. */
   underWayMax: 2,
-} as const;
+};
 
 /** Called at every tick. */
 export function tickHealing(services: Services): void {

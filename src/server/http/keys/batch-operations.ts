@@ -62,7 +62,8 @@ const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
 export function parseBatch(body: Uint8Array): readonly unknown[] {
   const list = jsonOf(body);
   const { operationsMax } = batchLimits;
-  if (Array.isArray(list) && list.some((each) => Object(each).op === 'recipe')) checkNumbers(body);
+  const isRecipe = (each: unknown): boolean => (each as { op?: unknown } | null)?.op === 'recipe';
+  if (Array.isArray(list) && list.some(isRecipe)) checkNumbers(body);
   if (Array.isArray(list) && list.length > 0 && list.length <= operationsMax) return list;
   throw invalidArgument(
     'body',

@@ -50,7 +50,7 @@ function stage(phase = 'joiningAsVoter') {
     ...{ time, peer, raft, configuration },
     step: () => noteSilence(world, host),
     ask: () => calls.set(1, { peer: 'c', wait: { deadlineMs: time.nowMs + electionMs } }),
-    takeVote() {
+    takeVote: () => {
       noteWishes(world);
       checkVoterCount(world, 1, { before, after });
     },
