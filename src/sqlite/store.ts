@@ -340,7 +340,7 @@ export class SqliteStore implements ServiceStore {
     const insist: disk.Insisting = (step) => this.#file.insist(step);
     if (data === undefined && range.fromHash === 0 && range.endHash >= hashEnd)
       return insist(() => this.#file.empty());
-    const { files } = await insist(() => this.#created());
+    const { files } = this.#found() ?? (await insist(() => this.#created()));
     const change = { range, sourceIndex: data && sourceIndex, index, timestamp };
     try {
       if (data !== undefined) await disk.receive(files, data, insist);
