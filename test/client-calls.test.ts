@@ -140,7 +140,7 @@ test(
 );
 
 test(
-  'what is no command is refused before it reaches a log, and harms no replica',
+  'what is no command is refused before it reaches a log, and harms no replica (slow)',
   waiting,
   async () => {
     await using cluster = await openCluster(['a', 'b', 'c']);

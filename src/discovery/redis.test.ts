@@ -190,7 +190,7 @@ test('redis: the rights in the documentation are those that are needed, and no m
   assert.deepEqual([...a.events, ...b.events], []);
 });
 
-test('redis: a refusal says what is missing', { skip, timeout: 60_000 }, async () => {
+test('redis: a refusal says what is missing (slow)', { skip, timeout: 60_000 }, async () => {
   await using redis = await startRedis();
   await redis.command('ACL', 'SETUSER', 'weak', 'on', '>weak', '+eval', '~*');
   const said = async (url: string): Promise<string> => {

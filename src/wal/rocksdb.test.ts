@@ -24,7 +24,9 @@ import {
 } from './rocksdb/library.ts';
 import { rocksdbWal } from './rocksdb.ts';
 
-walContract({ test }, newPlace, { seeds: seedsOf(2, 200) });
+walContract({ test: (name, body) => test(`${name} (slow)`, body) }, newPlace, {
+  seeds: seedsOf(2, 200),
+});
 
 async function newPlace(): Promise<WalPlace> {
   const path = await newDirectory();

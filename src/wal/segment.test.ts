@@ -140,7 +140,7 @@ describe('damage in segments', () => {
     assert.deepEqual([...found].sort(), ['base', 'compaction mark', 'hard state', 'run']);
   });
 
-  test('a flipped bit in a sealed segment is found when it is opened or read, and one in its footer is harmless', async () => {
+  test('a flipped bit in a sealed segment is found when it is opened or read, and one in its footer is harmless (slow)', async () => {
     const files = simulatedFiles(seededRandom(1));
     const wal = openWal(files);
     await wal.open();

@@ -104,7 +104,7 @@ test('commands under a lease (slow)', { skip }, async (t) => {
   });
 });
 
-test('a program is stopped when its lease runs out without news', { skip }, async (t) => {
+test('a program is stopped when its lease runs out without news (slow)', { skip }, async (t) => {
   const file = join(newFolder(t), 'silent');
   // The holder stands still, so its signal is never aborted.
   const restMs = (): number => (existsSync(file) ? 0 : 60_000);

@@ -47,7 +47,7 @@ test('members that move at the same time find each other through the one that st
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('without a')));
 });
 
-test('of two addresses of a member the one of its later start counts, whoever passes it on', async () => {
+test('of two addresses of a member the one of its later start counts, whoever passes it on (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();

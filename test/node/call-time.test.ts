@@ -75,7 +75,7 @@ test('a repetition whose key is forgotten while it asks for the version does not
   assert.equal(await cluster.drive(cluster.at('a').total()), 100);
 });
 
-test('a repetition whose key is forgotten while its schema runs does not pay again', async () => {
+test('a repetition whose key is forgotten while its schema runs does not pay again (slow)', async () => {
   await using cluster = await tills();
   await cluster.drive(cluster.at('a').payLater(100, payment));
   cluster.delay.ms = 0.5 * sessionMs;
@@ -86,7 +86,7 @@ test('a repetition whose key is forgotten while its schema runs does not pay aga
   assert.equal(await cluster.drive(cluster.at('a').payLater(1, { idempotencyKey: 'next' })), 101);
 });
 
-test('the first command with a key outlasts an outage as any other does, and no longer', async () => {
+test('the first command with a key outlasts an outage as any other does, and no longer (slow)', async () => {
   await using cluster = await tills({ sessionMs: 300_000 });
   cluster.isolate(['a']);
   const [code, tookMs] = await cluster.timed(cluster.at('a').pay(1, { idempotencyKey: 'lost' }));

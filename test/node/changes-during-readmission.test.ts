@@ -27,7 +27,7 @@ test('a node with an emptied disk does not count for the majority of the new vot
   await cluster.drive(node.replicate(1, 'put', text('still')));
 });
 
-test('a voter is not removed while the lost replica of a readmitted node still has a vote', async () => {
+test('a voter is not removed while the lost replica of a readmitted node still has a vote (slow)', async () => {
   await using cluster = await withEmptied();
   const node = cluster.node('a');
   await cluster.drive(node.readmit('c'));

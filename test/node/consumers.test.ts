@@ -42,7 +42,7 @@ test('a consumer holds its events through splits, merges and restarts, and goes 
   assert.equal((await drive(node.verify(1))).outcome, 'equal');
 });
 
-test('nodes that run one consumer share its events, and one takes over from another that hangs', async () => {
+test('nodes that run one consumer share its events, and one takes over from another that hangs (slow)', async () => {
   await using cluster = await opened(counters, { partitions: 2 });
   const handled: Parameters<typeof tally>[0][number][] = [];
   const busy = new Set<string>();

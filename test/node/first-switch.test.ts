@@ -48,7 +48,7 @@ async function spoil(cluster: NodeCluster, partitionId: number): Promise<void> {
   await addIn(cluster, partitionId);
 }
 
-test('one node with a hold tries the migration, again after a change, and the way back stays', async () => {
+test('one node with a hold tries the migration, again after a change, and the way back stays (slow)', async () => {
   await using cluster = await countedCluster({ partitions: 2 });
   await deploy(cluster, picky, { nodeIds: ['a'], holdVersions });
   await cluster.run(5 * electionMs);

@@ -41,7 +41,7 @@ async function countRequests(cluster: NodeCluster): Promise<() => number> {
   return () => count;
 }
 
-test('a burst of writes needs one request for each group, and keeps its order among plain writes', async () => {
+test('a burst of writes needs one request for each group, and keeps its order among plain writes (slow)', async () => {
   await using cluster = await ledCluster();
   const requestCount = await countRequests(cluster);
   const applied: Pick<CommitResult, 'index' | 'timestamp'>[] = [];

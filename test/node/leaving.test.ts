@@ -178,7 +178,7 @@ test('a node of an earlier cluster with the same first members removes nobody fr
   );
 });
 
-test('a node stays in the roster until the remaining voters have committed an entry without it', async () => {
+test('a node stays in the roster until the remaining voters have committed an entry without it (slow)', async () => {
   await using cluster = await running();
   const node = cluster.node('a');
   await cluster.drive(node.setMembers({ c: 'none' }));

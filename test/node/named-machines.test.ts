@@ -201,7 +201,7 @@ test('a partition that is ahead of the map, or has left it, keeps its machine at
   assert.deepEqual(await cluster.drive(countsOf(c, tens)), [10]);
 });
 
-test('a new name waits for the last node of the earlier deployment, and says so', async () => {
+test('a new name waits for the last node of the earlier deployment, and says so (slow)', async () => {
   await using cluster = await namedCluster({ machines: { ones } });
   await cluster.drive(addToAll(cluster.node('a'), ones));
   const machines = { ones, tens };

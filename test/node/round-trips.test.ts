@@ -109,7 +109,7 @@ test('no answer is held for more than half a round trip', async () => {
   assert.ok(heldMs > 0 && heldMs <= 10 + 2, `${heldMs} ms`);
 });
 
-test('a node that closes has answered the writes that it has applied', async () => {
+test('a node that closes has answered the writes that it has applied (slow)', async () => {
   await using cluster = await distantCluster(20, 0);
   const node = cluster.node('a');
   let answerCount = 0;

@@ -221,7 +221,7 @@ test('JSON in another order repeats a write once all members can tell, and the s
   assert.deepEqual(textsOf(cluster, 'b'), [first, first]);
 });
 
-test('a write that is retried after its session has expired is not applied again', async () => {
+test('a write that is retried after its session has expired is not applied again (slow)', async () => {
   await using cluster = await ledCluster({ sessionMs: 100 });
   cluster.network.setLink('a', 'c', 'drop');
   const write = put(cluster, 'c', retry);

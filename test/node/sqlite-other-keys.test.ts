@@ -38,7 +38,7 @@ test('checkMachine finds a command that changes the row of another key', async (
   await assert.rejects(check('b'), /transfer.*changed a row of "accounts" with another key/s);
 });
 
-test('such a command takes effect, is a finding, and prevents splits until a new version', async () => {
+test('such a command takes effect, is a finding, and prevents splits until a new version (slow)', async () => {
   await using cluster = await testCluster({ machines: { bank }, logger: () => {} });
   const service = cluster.node().service(bank);
   for (const id of 'ab') await service.open(id);

@@ -52,7 +52,7 @@ test('a replica has a file from its first entry until it is emptied', async () =
 });
 
 for (const hasReader of [false, true])
-  test(`a snapshot has the state of its first piece${hasReader ? ', although another program reads' : ''}`, async () => {
+  test(`a snapshot has the state of its first piece${hasReader ? ', although another program reads' : ''} (slow)`, async () => {
     using _ = lowered(walLimits, { usualBytes: 100_000 });
     const directory = newDirectory();
     await using replica = sqliteReplica(machine, directory);

@@ -144,7 +144,7 @@ test('the log follows when most clocks are set forward, and an open ticket keeps
   });
 });
 
-test('the timestamps of a service go back when most clocks have been set back for a minute, and tickets still end', async () => {
+test('the timestamps of a service go back when most clocks have been set back for a minute, and tickets still end (slow)', async () => {
   await using cluster = await running(3, asService);
   await openTicket(cluster, 70_000);
   for (const nodeId of 'abc') jump(cluster, nodeId, -hourMs);
@@ -204,7 +204,7 @@ test('timers go on in a partition without writes when the clock has been set bac
   assert.ok(ringCount - before >= 3);
 });
 
-test('without timers, timestamps rise through a correction, new leaders, restarts and a split', async () => {
+test('without timers, timestamps rise through a correction, new leaders, restarts and a split (slow)', async () => {
   const stateMachine = defineMachine({ initial: () => new Map(), keyed: true, apply() {} });
   await using cluster = await running(3, { stateMachine, tickMs: 500 });
   let last = 0;

@@ -161,7 +161,7 @@ test('holdVersions keeps the way back, and allows the versions up to its own (sl
 });
 
 for (const isStored of [false, true])
-  test(`older code stops only its replica, and loses nothing, ${isStored ? 'at its snapshot' : 'in its log'}`, async () => {
+  test(`older code stops only its replica, and loses nothing, ${isStored ? 'at its snapshot' : 'in its log'} (slow)`, async () => {
     await using cluster = await countedCluster({ settings: { machines: { other } } });
     await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
     await cluster.restart('c', { stateMachine: v2 });

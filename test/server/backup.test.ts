@@ -293,7 +293,7 @@ async function* bodyOf(response: Response): AsyncGenerator<Uint8Array, undefined
   if (response.body !== null) yield* response.body;
 }
 
-test('restore refuses damage, a directory in use, and an engine that forgets', async (t) => {
+test('restore refuses damage, a directory in use, and an engine that forgets (slow)', async (t) => {
   const path = await folder(t);
   const places = await placesOf(join(path, 'old'), ['a']);
   const [place] = places;

@@ -74,7 +74,7 @@ test('of many who create one key at all nodes, exactly one succeeds (slow)', asy
   }
 });
 
-test('a node that may not forward answers 421 with the leader, which takes the write', async (t) => {
+test('a node that may not forward answers 421 with the leader, which takes the write (slow)', async (t) => {
   const cluster = await openCluster(t);
   const answers = await Promise.all(
     cluster.urls.map((url) => put(`${url}/v1/kv/k?forward=false`, 'v')),

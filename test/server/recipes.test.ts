@@ -103,7 +103,7 @@ test('a cluster that keeps its way back refuses the first use, also to a caller 
   assert.equal(held.node.partitionMap().version, 0);
 });
 
-test('a server that closes ends its waits, and a recovery keeps the recipes with higher tokens', async (t) => {
+test('a server that closes ends its waits, and a recovery keeps the recipes with higher tokens (slow)', async (t) => {
   const root = await newDirectory(t);
   const old = await open({ data: join(root, 'a'), wal: 'segment', partitions: 1 });
   t.after(() => old.close());
@@ -273,7 +273,7 @@ test('many waits and writes of one client each get their own answer', async () =
   assert.equal(new Set(numbers).size, 50);
 });
 
-test('workers and schedules run in a client, also with large jobs, and end when it is closed', async () => {
+test('workers and schedules run in a client, also with large jobs, and end when it is closed (slow)', async () => {
   const client = newClient();
   const queue = client.queue<string>('work');
   const large = 'x'.repeat(900_000);
@@ -293,7 +293,7 @@ test('workers and schedules run in a client, also with large jobs, and end when 
   assert.partialDeepStrictEqual(await call('GET queues/work/size'), { ready: 0, taken: 0 });
 });
 
-test('operators list, show and remove schedules, by command and by HTTP', async () => {
+test('operators list, show and remove schedules, by command and by HTTP (slow)', async () => {
   const client = newClient();
   const run = (line: string) =>
     runCommand(['schedule', ...line.split(' ')], { KOMMANDER_URL: url });

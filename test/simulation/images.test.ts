@@ -49,7 +49,7 @@ for (const [engine, newDisk] of Object.entries(disks)) {
   });
 }
 
-test('a node on an older image of its disk is recognised, emptied and readmitted', async () => {
+test('a node on an older image of its disk is recognised, emptied and readmitted (slow)', async () => {
   const seedsMax = 8;
   const faults = { ...profiles.images, weights: { rollBack: 1 }, offPercent: 0, gapMs: [1_000] };
   const sum = newCoverage();

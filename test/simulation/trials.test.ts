@@ -26,7 +26,7 @@ async function expectReached(kind: TrialKind, wanted: string, durationMs: number
   assert.fail(`no seed has reached ${wanted}`);
 }
 
-test('beside a sick node, callers are served and its feeds do not fall silent', () =>
+test('beside a sick node, callers are served and its feeds do not fall silent (slow)', () =>
   expectReached('sickNode', 'followed', 5_000));
 
 test('a sick node takes no lock or job in vain (slow)', () =>

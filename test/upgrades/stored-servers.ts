@@ -36,10 +36,13 @@ export async function assertFixedServersWhole(t: TestContext, directory: string)
   for (const round of [1, 2]) {
     const servers = await Promise.all(Object.keys(members).map((id) => open(id, { members })));
     const server = must(servers[round], 'there are three');
-    for (const [key, digest] of Object.entries(digests)) {
-      const answer = await fetch(`http://${server.http}/v1/kv/${encodeURIComponent(key)}`);
-      assert.equal(digestOf(Buffer.from(await answer.arrayBuffer())), digest, key);
-    }
+    const client = clientOf(server);
+    await Promise.all(
+      Object.entries(digests).map(async ([key, digest]) => {
+        const found = await client.get(key);
+        assert.equal(found && digestOf(found.value), digest, key);
+      }),
+    );
     const written = await send(server, { method: 'PUT', key: `new-${round}`, body: 'new' });
     assert.equal(written.status, 200);
     digests[`new-${round}`] = digestOf('new');
@@ -95,10 +98,16 @@ async function assertWhole(servers: readonly Server[], expected: Expected): Prom
     const listed: string[] = [];
     for await (const { key } of client.list({ consistency: 'linearizable' })) listed.push(key);
     assert.deepEqual(listed, Object.keys(expected.keys).sort(), 'the keys');
-    for (const [key, wanted] of Object.entries(expected.keys)) {
-      const found = await client.get(key, { consistency: 'local' });
-      assert.deepEqual(found && { digest: digestOf(found.value), index: found.index }, wanted, key);
-    }
+    await Promise.all(
+      Object.entries(expected.keys).map(async ([key, wanted]) => {
+        const found = await client.get(key, { consistency: 'local' });
+        assert.deepEqual(
+          found && { digest: digestOf(found.value), index: found.index },
+          wanted,
+          key,
+        );
+      }),
+    );
   }
   for (const key of ['first/5', 'merged/5', 'last/5']) {
     const ifIndex = must(expected.keys[key], 'the release wrote it').index;

@@ -203,7 +203,7 @@ for (const { name, places: expected, operations } of rowDamages) {
   });
 }
 
-test('blocks of a table that RocksDB refuses are skipped and reported with their entries and file', async (t) => {
+test('blocks of a table that RocksDB refuses are skipped and reported with their entries and file (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillThree(path);
   await reopen(path);

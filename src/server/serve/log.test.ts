@@ -34,7 +34,7 @@ function logLines(program: string): readonly Record<string, unknown>[] {
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-test('the level can be changed, and answers are written at once at every level but silent', () => {
+test('the level can be changed, and answers are written at once at every level but silent (slow)', () => {
   const lines = logLines(`
     for (const name of ['debug', 'error', 'silent']) {
       log.setLevel(name);
@@ -44,7 +44,7 @@ test('the level can be changed, and answers are written at once at every level b
   assert.equal(lines.map(({ msg }) => msg).join(), 'debug,answer,answer');
 });
 
-test('an error is logged with its message, code, details, stack and cause', () => {
+test('an error is logged with its message, code, details, stack and cause (slow)', () => {
   const [line] = logLines(`
     const cause = new Error('no space left', { cause: new TypeError('the disk') });
     const error = new KommanderError('the log could not be written', {

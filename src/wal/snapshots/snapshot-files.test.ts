@@ -196,7 +196,7 @@ function newDisk(seed: number): DiskFiles {
   });
 }
 
-test('after a power loss at any moment a snapshot is complete, or can be resumed', async () => {
+test('after a power loss at any moment a snapshot is complete, or can be resumed (slow)', async () => {
   const bytes = sample(2 * blockBytes + 1_000);
   let finishedCount = 0;
   let resumedCount = 0;

@@ -1,5 +1,6 @@
 // Damage to a closed SQLite store is found and distinguished from a torn write: in rows, in pages,
 // in the journal.
+// Slow: each opening of a store starts a thread.
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -441,7 +442,7 @@ test('a database that is gone is not made anew over its journal', async () => {
   });
 });
 
-test('a journal that ends anywhere in its last batch loses that batch and nothing else (slow)', async () => {
+test('a journal that ends anywhere in its last batch loses that batch and nothing else', async () => {
   await inDirectory(async (path) => {
     for (const cutBytes of [1, 4_000, 9_000]) {
       const directory = join(path, `${cutBytes}`);

@@ -21,7 +21,7 @@ import {
   openDatabase,
 } from './store.ts';
 
-test('the journal does not grow with the log', async () => {
+test('the journal does not grow with the log (slow)', async () => {
   await inDirectory(async (path) => {
     const wal = await opened(path);
     const journal = join(path, journalName);
@@ -120,7 +120,7 @@ test('a batch that the disk has no room for is refused whole, and can be handed 
   });
 });
 
-test('a journal that cannot move to the tables makes batches wait for room, and does not grow', async (t) => {
+test('a journal that cannot move to the tables makes batches wait for room, and does not grow (slow)', async (t) => {
   await inDirectory(async (path) => {
     if (!smallDisk(t, path, 24_576)) return;
     try {
