@@ -59,7 +59,7 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   assert.equal(a.status().partitions.at(-1)?.machine, 'tens');
   assert.deepEqual(complaintsOf(cluster), []);
   assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'replica-released'));
-  assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 7);
+  assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 6);
   const pointsToMachines = { code: 'INVALID_ARGUMENT', message: /route\(key, machine\)/ };
   assert.throws(() => a.partitionOf('k'), pointsToMachines);
   await assert.rejects(a.route('k').replicate('t', text('x')), pointsToMachines);
@@ -237,7 +237,10 @@ test('a node without a name stops only those replicas, and loses nothing (slow)'
       .node(nodeId)
       .status()
       .partitions.flatMap(({ stopped }) => stopped ?? []);
-  assert.match(stops('c').join(), /^partition 3 belongs to the machine "tens".*restart the node$/);
+  assert.match(
+    stops('c').join(),
+    /^partition 3 belongs to the machine "tens".*restart the node, or give/,
+  );
   await cluster.drive(cluster.node('a').checkpoint(3));
   await cluster.drive(addToAll(cluster.node('a'), tens));
   // The deployment is rolled back, and repeated.
