@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: The state of a partition cannot be compared, and perhaps not stored
           description: *explain
-      # kommander_consumer_fullness and kommander_consumer_delay_seconds name the consumer.
+      # The metrics kommander_consumer_* name the consumer.
       - alert: KommanderConsumerStuck
         expr: max by (job, cause, severity) (kommander_findings{cause=~"consumer-stuck|consumer-overtaken"}) > 0
         for: 30s

@@ -10,6 +10,7 @@ import { hasty, placesOf } from '../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { codeOf, electionMs } from '../support/node-cluster.ts';
+import { onlyInSoak } from '../support/test-size.ts';
 
 interface Scene extends CounterCluster {
   readonly a: KommanderNode;
@@ -257,7 +258,7 @@ async function meet(first: string, second: string, pauseMs: number): Promise<voi
 for (const first of Object.keys(changes)) {
   for (const second of Object.keys(changes)) {
     if (first === second || isImpossible([first, second])) continue;
-    test(`${second} during ${first} ends, and costs no voter (slow)`, async () => {
+    test(`${second} during ${first} ends, and costs no voter`, onlyInSoak, async () => {
       for (const pauseMs of [0, 3 * electionMs]) await meet(first, second, pauseMs);
     });
   }
