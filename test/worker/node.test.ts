@@ -1,4 +1,5 @@
 // The life of one node in a worker thread, with a machine of bytes. The tests follow each other.
+// Slow: it starts threads, and waits for real time-outs.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -149,7 +150,7 @@ test('a partition that is created while the application is blocked elects its le
   await assert.rejects(node.query(2, word), { code: 'NOT_OFFERED' });
 });
 
-test('splits and merges keep all words, and calls that were routed by the map before are refused (slow)', async () => {
+test('splits and merges keep all words, and calls that were routed by the map before are refused', async () => {
   const words = Array.from({ length: 600 }, (_, at) => String(at).padEnd(1_000));
   await Promise.all(words.map((each) => node.route(each).replicate('size', Buffer.from(each))));
   const before = allWords();
@@ -200,7 +201,7 @@ test("the application's providers of OpenTelemetry get spans and metrics", async
   assert.equal(spans[0]?.events[0]?.name, 'appended');
 });
 
-test('when the thread dies, every caller gets an answer, and the node can be opened again (slow)', async () => {
+test('when the thread dies, every caller gets an answer, and the node can be opened again', async () => {
   await node.checkpoint(1);
   // The snapshot is stored in the background, and the next start has to find it.
   await until(() => statusOf(1).log.keptBy.reason === 'trailingEntries');
@@ -235,12 +236,12 @@ test('an exception of apply stops the replica, and is its cause', async () => {
   assert.deepEqual([node.isLeader(1), node.isLeader(2)], [true, false]);
 });
 
-test('an error of opening reaches the caller, and leaves no thread (slow)', async () => {
+test('an error of opening reaches the caller, and leaves no thread', async () => {
   await assert.rejects(open(), { code: 'WAL_LOCKED' });
   assert.equal(thread.threadId, -1);
 });
 
-test('a listener of the options sees the map that its event announces (slow)', async () => {
+test('a listener of the options sees the map that its event announces', async () => {
   const seen = Promise.withResolvers<readonly number[]>();
   let ids: (() => readonly number[]) | undefined;
   await using other = await open({
@@ -254,7 +255,7 @@ test('a listener of the options sees the map that its event announces (slow)', a
   assert.deepEqual(await seen.promise, [0, 1, 2]);
 });
 
-test('calls that the thread does not take are refused, and getters do not wait for a dead thread (slow)', async () => {
+test('calls that the thread does not take are refused, and getters do not wait for a dead thread', async () => {
   const gate = new Int32Array(new SharedArrayBuffer(4));
   await using other = await open({ wal: gatedWal({ gate }) });
   await other.read(1);
@@ -271,7 +272,7 @@ test('calls that the thread does not take are refused, and getters do not wait f
   );
 });
 
-test('named machines get their partitions, are split, and keep their states over a restart (slow)', async () => {
+test('named machines get their partitions, are split, and keep their states over a restart', async () => {
   const named = () =>
     openNode({
       nodeId: 'a',
@@ -312,7 +313,7 @@ test('named machines get their partitions, are split, and keep their states over
   assert.equal(await second.route('key 1', ones).read((state) => state.get('key 1')), 1);
 });
 
-test('a subscription follows a split, and a consumer is listed (slow)', async () => {
+test('a subscription follows a split, and a consumer is listed', async () => {
   const counters = countersOf();
   await using other = await open({
     wal: durableWal({ path: path.join(directory, 'events') }),
