@@ -148,6 +148,7 @@ export {
   type CrashReportStep as EvidenceStep,
   replayCrashReport as replayEvidence,
 } from './offline/replay.ts';
+export { skipEntry } from './offline/skipping.ts';
 export type { Authenticate, Authorize, CallCredentials, ClientCall } from './ports/authenticate.ts';
 export type {
   ChangeMembershipCall,

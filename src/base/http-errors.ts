@@ -80,6 +80,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   COMMAND_FAILED: 500,
   CURSOR_GONE: 410,
   TOO_MANY_CONSUMERS: 409,
+  COMMAND_SKIPPED: 409,
   COMMAND_REFUSED: 409,
   MACHINE_VERSION: 503,
   LEASE_LOST: 409,

@@ -50,6 +50,8 @@ export type MapCommand =
   /** Ends this phase of a change. It has no effect in another phase, so it may be repeated. */
   | ({ readonly kind: 'advance' } & Pick<RangeChange, 'version' | 'phase'>)
   | { readonly kind: 'cancel'; readonly version: number }
+  /** Undoes a split that its source has given up. `rangeVersion` is the source's from before. */
+  | { readonly kind: 'abandon'; readonly version: number; readonly rangeVersion: number }
   | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
   /** Sets the defined fields of the policy; with `isDefault`, only those not yet chosen. */
   | ({ readonly kind: 'policy'; readonly isDefault: boolean } & Policy)
@@ -104,6 +106,8 @@ function effectOf(map: PartitionMap, command: MapCommand, roster: Roster): Chang
       const change = changeAt(map, command.version);
       return change?.phase === 'aligning' ? withoutChange(map, change) : undefined;
     }
+    case 'abandon':
+      return abandon(map, command);
     case 'place':
       return withEntries(map, [
         { ...entryOf(map, command.partitionId), placement: command.placement },
@@ -245,6 +249,19 @@ function advance(map: PartitionMap, change: RangeChange): Changed {
   if (change.kind === 'split') return withoutChange(map, change);
   const mergedIds = [...map.mergedIds, change.sourceId].slice(-mapLimits.mergedIdsMax);
   return { ...withoutChange(map, change), ...withoutEntry(map, change.sourceId), mergedIds };
+}
+
+function abandon(
+  map: PartitionMap,
+  { version, rangeVersion }: Command<'abandon'>,
+): Changed | undefined {
+  const change = changeAt(map, version);
+  if (change?.kind !== 'split') return undefined;
+  const source = entryOf(map, change.sourceId);
+  const { fromHash } = must(source.range, 'the source of a split keeps a range');
+  const whole = { ...source, rangeVersion, range: { fromHash, endHash: change.range.endHash } };
+  const kept = [...map.entries.values()].filter((each) => each.partitionId !== change.targetId);
+  return { ...withoutChange(map, change), ...indexed([...kept, whole]) };
 }
 
 /** The entries of source and target once the range of `change` has its new owner. */

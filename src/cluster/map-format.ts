@@ -83,6 +83,7 @@ export const mapCommandCodec: Codec<MapCommand> = versioned(
       dropsUnnamed: flag,
     },
     removeMachine: { name: text },
+    abandon: { version: whole, rangeVersion: whole },
   }),
 );
 

@@ -37,9 +37,11 @@ import type { Presence } from './presence.ts';
 import { runtimeMetadata, storedReplays } from './replays.ts';
 import type { CoreTrace, Replicas } from './replica/index.ts';
 import {
+  addSkips,
   baseDescriptor,
   failUnsent,
   handleDurable,
+  loadStops,
   newReplicas,
   noteRetired,
   openAdded,
@@ -66,6 +68,7 @@ import {
   renamingRefusal,
   replicaIdsOf,
   storedMap,
+  storedSkips,
   storedSpaces,
   storedTime,
   writeMark,
@@ -206,8 +209,11 @@ export async function buildHost(
   answerTopics(peers, replicas, replicaTopics);
   answerTopics(peers, control, controlTopics);
   answerTopics(peers, services, serviceTopics);
+  const { skips, stops } = storedSkips(contents.meta);
+  addSkips(replicas, skips);
   for (const { partition } of stored) openStoredPartition(replicas, partition);
   noteRetired(host.replicas);
+  loadStops(replicas, stops);
   return host;
 }
 

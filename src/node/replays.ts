@@ -21,6 +21,7 @@ import {
   snapshotAtStop,
   storeMeta,
   storeMetaLazily,
+  takeWantedSkip,
 } from './replica/index.ts';
 import { decodeMetadata, type EventHub, metaKeys } from './shared/index.ts';
 
@@ -98,6 +99,7 @@ function runtimeBytes(): Uint8Array {
 export async function restoreMachines({ replicas, replays }: ReplayContext): Promise<void> {
   const restoredIndexes = new Map<Partition, LogIndex>();
   await restoreAll(replicas, async (partition) => {
+    if (replicas.skips.stops.has(partition.id)) await takeWantedSkip(replicas, partition);
     restoredIndexes.set(partition, partition.applying.machineIndex);
     const note = replays.notes.get(partition.storage.durableBase?.stored?.name ?? '');
     if (note === undefined) return;

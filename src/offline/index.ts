@@ -23,4 +23,5 @@ export { type DirectoryFacts, describeDirectory } from './stores/directory.ts';
 export { type ClosedStore, engineNamed, withClosedStore } from './stores/engines.ts';
 export { entryCounter } from './stores/progress.ts';
 export { reportOf, type WalReport } from './stores/report.ts';
+export { listSkips, skipInStore } from './stores/skips.ts';
 export { storedStates } from './stores/state-sizes.ts';

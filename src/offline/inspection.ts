@@ -27,7 +27,7 @@ import { decodePayload } from '../node/shared/formats/payload.ts';
 import type { NamedSnapshot } from '../node/shared/formats/snapshot-descriptor.ts';
 import { systemTypes } from '../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../ports/clock.ts';
-import { type LeaderStep, serviceStepCodec } from '../ports/service-steps.ts';
+import { type AppliedStep, serviceStepCodec } from '../ports/service-steps.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
@@ -191,8 +191,8 @@ function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): C
 /** Bytes that are shown of each command. */
 const shownBytesMax = 256;
 
-function serviceText(step: LeaderStep): string {
-  if (step.kind === 'fire') return 'fire the timers that are due';
+function serviceText(step: AppliedStep): string {
+  if (step.kind === 'fire' || step.kind === 'fireExcept') return 'fire the timers that are due';
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;
   return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;
 }

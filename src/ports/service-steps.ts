@@ -1,7 +1,7 @@
 // How a node drives a service of `defineMachine`. The machine says what is due, and the leader
 // appends a step, which every replica gives to `apply` like a command.
 
-import { type Codec, decode, variant, versioned, whole } from '../base/codec.ts';
+import { type Codec, decode, list, variant, versioned, whole } from '../base/codec.ts';
 
 /** What a replica's state and this node's code ask of the partition's leader. */
 export interface Agenda {
@@ -52,16 +52,25 @@ export type ServiceStep =
 /** The step `journal` is `begin`, and also upgrades the journal. Generation 6 stops at it. */
 export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
 
+/** All timers that one entry fires. */
+export const timersSkippedMax = 256;
+
+/** No leader appends `fireExcept`: it is what a `fire` becomes when some of its timers are skipped. */
+export type AppliedStep =
+  | LeaderStep
+  | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
+
 /** The type of the entry. Earlier releases stop at it. */
 export const serviceStepType = '_service';
 
-export const serviceStepCodec: Codec<LeaderStep> = versioned(
+export const serviceStepCodec: Codec<AppliedStep> = versioned(
   1,
-  variant<LeaderStep>({
+  variant<AppliedStep>({
     switch: { version: whole },
     fire: {},
     begin: { version: whole },
     journal: { version: whole },
+    fireExcept: { timers: list(whole, timersSkippedMax) },
   }),
 );
 
@@ -72,5 +81,6 @@ export function serviceStepOf(entry: {
 }): ServiceStep | undefined {
   if (entry.type !== serviceStepType) return undefined;
   const step = decode(serviceStepCodec, entry.data);
+  if (step.kind === 'fireExcept') return { kind: 'fire' };
   return step.kind === 'journal' ? { ...step, kind: 'begin' } : step;
 }

@@ -55,6 +55,7 @@ const lines: Readonly<Record<string, object | string>> = {
   },
   'wal inspect @/x': { engine: 'segment' },
   'wal verify @/x': { engine: 'segment' },
+  'wal skip @/x': { entries: [] },
   'wal convert @/x @/y --engine segment': { partitionCount: 3 },
   'wal repair @/y --url URL': { outcome: 'intact' },
   'certs dev --nodes a --out @/certs': { certificates: [{ name: 'a', isKept: false }] },

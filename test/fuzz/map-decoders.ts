@@ -17,6 +17,7 @@ import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
 import { stateTopic } from '../../src/node/services/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/services/diagnosis/topics.ts';
+import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import {
   entriesCodec,
@@ -83,6 +84,12 @@ const sampleVerdict = {
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
+  described('skips', skipsCodec, [
+    [{ partitionId: 1, index: 9, term: 2, split: { targetId: 3, version: 4 }, what: 'the split' }],
+  ]),
+  described('stops', stopsCodec, [
+    [{ partitionId: 1, index: 9, term: 2, timer: 1, fromIndex: 7, what: 'a', isSkipWanted: true }],
+  ]),
   described('stop-notes', stopNotesCodec, [
     [
       {

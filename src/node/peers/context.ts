@@ -26,6 +26,8 @@ export interface Releases {
   hasServices: boolean;
   /** Whether a replica on this node has an upgraded journal. */
   hasUpgradedJournal: boolean;
+  /** Whether this node has a skipped entry. */
+  hasSkips: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

@@ -48,6 +48,7 @@ export {
   noteJournalUpgraded,
   noteLedgerUsed,
   noteServicesUsed,
+  noteSkipsUsed,
   releasesMetadata,
   storedReleases,
   toldRelease,

@@ -23,6 +23,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasLedger: false,
     hasServices: false,
     hasUpgradedJournal: false,
+    hasSkips: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -107,4 +108,9 @@ export function noteServicesUsed({ releases }: Peers): void {
 /** A replica on this node has an upgraded journal. */
 export function noteJournalUpgraded({ releases }: Peers): void {
   releases.hasUpgradedJournal = true;
+}
+
+/** This node has a skipped entry, which an earlier release would apply. */
+export function noteSkipsUsed({ releases }: Peers): void {
+  releases.hasSkips = true;
 }

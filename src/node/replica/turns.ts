@@ -5,6 +5,7 @@ import { nextTurn } from '../../base/sleep.ts';
 import { Lane } from '../../ports/transport.ts';
 import { hasReady, step } from '../../raft/raft.ts';
 import type { Message, PeerMessage } from '../../raft/types.ts';
+import { passesGate } from './skips/gate.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 import { listBits, type Turns } from './state/turns.ts';
@@ -100,7 +101,7 @@ export function guard(replicas: Replicas, partition: Partition, call: () => void
 /** Sends a core's message to the node of the replica in `to`. */
 export function sendMessage(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   const peer = replicas.peers.nodeIds.get(message.to);
-  if (peer === undefined) return;
+  if (peer === undefined || !passesGate(replicas, partition, peer)) return;
   // Appends without entries use the bulk lane too: a commit index that overtook its entries would
   // be rejected.
   const lane = message.type === 'appendEntries' ? Lane.bulk : Lane.control;

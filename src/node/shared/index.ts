@@ -93,6 +93,7 @@ export type {
   WayBack,
 } from './api/upgrade.ts';
 export type { MachineVersions, VersionObstacle } from './api/versions.ts';
+export { type ApplyNote, isFromBefore, openNote, readNotes, removeNote } from './apply-notes.ts';
 export { badArgument } from './bad-argument.ts';
 export {
   checkedHash,
@@ -198,8 +199,20 @@ export {
   packedOf,
   packedResult,
   packResult,
+  skipped,
   unpackResults,
 } from './formats/results.ts';
+export {
+  entryName,
+  type NamedEntry,
+  type Stop,
+  skipsCodec,
+  skipsMax,
+  stopsCodec,
+  stopText,
+  storedSkips,
+  withoutSkipped,
+} from './formats/skips.ts';
 export {
   borrowedPart,
   decodeDescriptor,

@@ -32,6 +32,7 @@ import type { MemberStart, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { describeFacts } from '../inspection.ts';
 import { addItem, endReplica, newReplica, type Replica } from './replicas.ts';
+import { decidedItems } from './skips.ts';
 
 /** The closed store of a node of the old cluster. It is only read. */
 export interface OldStore {
@@ -70,7 +71,8 @@ export interface Survivor extends Identity {
 export async function survivorsIn(stores: readonly OldStore[]): Promise<Survivor[]> {
   const survivors: Survivor[] = [];
   for (const store of stores) {
-    const survivor = await survivorIn(store);
+    const items = await decidedItems((only) => store.items(only));
+    const survivor = await survivorIn({ path: store.path, snapshots: store.snapshots, items });
     for (const other of survivors) checkTogether(other, survivor);
     survivors.push(survivor);
   }

@@ -45,6 +45,8 @@ export interface MachineTrouble {
 
 /** One machine of the cluster: its disk persists, and processes start and end on it. */
 export interface Seat {
+  /** The entry that the operator skips before the next start. */
+  entryToSkip?: string | undefined;
   readonly nodeId: NodeId;
   /** Where its next process listens. */
   endpoint: Endpoint;
@@ -164,6 +166,8 @@ export interface Play {
   readonly hasMachine: boolean;
   machine(partitionId: PartitionId, nodeId: NodeId): StateMachine;
   isAltered(machine: StateMachine): boolean;
+  /** As in `ModelParts`. */
+  readonly stopsAll: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   keyOf(entry: CommittedEntry): string | undefined;
   /** As in `ModelParts`. */

@@ -85,6 +85,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   COMMAND_FAILED: Code.FailedPrecondition,
   CURSOR_GONE: Code.OutOfRange,
   TOO_MANY_CONSUMERS: Code.ResourceExhausted,
+  COMMAND_SKIPPED: Code.FailedPrecondition,
   COMMAND_REFUSED: Code.FailedPrecondition,
   MACHINE_VERSION: Code.Unavailable,
   LEASE_LOST: Code.FailedPrecondition,

@@ -58,6 +58,7 @@ export function outcomeOf<State, Command, Result>(
   const { apply } = definition;
   const { partitionId, index, term, timestamp } = entry;
   let step: Bug = 'entry';
+  instance.watch?.enter(entry);
   try {
     const command = machine.decode(entry);
     step = 'apply';

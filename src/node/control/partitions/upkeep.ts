@@ -2,6 +2,7 @@
 // data that this node no longer needs goes.
 
 import {
+  askForAgreement,
   dropRetired,
   repeatCampaigns,
   stopStrandedSources,
@@ -9,6 +10,7 @@ import {
 } from '../../replica/index.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
+import { abandonSplits } from './abandoning.ts';
 import { driveChanges } from './driving.ts';
 import { tickNaming } from './naming.ts';
 import { examineStrays } from './strays.ts';
@@ -20,6 +22,7 @@ export function tickMap(control: Control): void {
   if (isRound) void fetchMap(control);
   else followMap(control);
   repeatCampaigns(control.replicas);
+  askForAgreement(control.replicas);
   driveChanges(control);
   tickNaming(control);
   dropRetired(control.replicas);
@@ -27,4 +30,5 @@ export function tickMap(control: Control): void {
   if (!isRound) return;
   stopStrandedSources(control.replicas);
   examineStrays(control);
+  void abandonSplits(control);
 }

@@ -1,7 +1,7 @@
 // Applies committed entries to the state machine: in order, in batches, and never concurrently
 // within a partition. The entries of each `Ready` become a list of units; an asynchronous state
 // machine delays the units after it. An exception stops the replica (hazard 32), because skipping
-// an entry would make it diverge silently.
+// an entry would make it diverge silently. Only an operator may decide that (`skips`).
 
 import { decode } from '../../../base/codec.ts';
 import { serviceStepCodec } from '../../../ports/service-steps.ts';
@@ -14,6 +14,7 @@ import {
   isSystemType,
   originalEntries,
   originalIndex,
+  storedIndex,
   storedName,
   systemTypes,
 } from '../../shared/index.ts';
@@ -30,6 +31,7 @@ import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
+import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import {
   beginCheckpoint,
@@ -277,6 +279,8 @@ export async function restoreApplied(
   replicas.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 
+const noSkips: readonly never[] = [];
+
 function finish(
   replicas: Replicas,
   partition: Partition,
@@ -287,6 +291,11 @@ function finish(
   if (last === undefined) return;
   countApplied(replicas, partition, entries);
   replicas.meters.appliedEntries += entries.length;
+  // A skipped entry is empty by now, and its caller must not take that for a success.
+  for (const skip of replicas.skips.decided.get(partition.id)?.entries ?? noSkips) {
+    if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
+      settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');
+  }
   settleApplied(replicas, partition, entries, results);
   noteApplied(replicas, partition, last.index);
 }
@@ -294,6 +303,7 @@ function finish(
 function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { applying } = partition;
   applying.lastApplied = Math.max(applying.lastApplied, index);
+  forgetPassedStop(replicas, partition);
   noteChanged(replicas, partition);
   noteAgendaChanged(replicas, partition);
   settleReads(partition);

@@ -17,6 +17,7 @@ import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../..
 import type { Topic } from '../../peers/index.ts';
 import { checkOpen, nowMs, waited } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging.ts';
+import { decidedEntries } from '../skips/gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';
 import { within } from '../state/log-pages.ts';
@@ -202,6 +203,14 @@ function feedingOf(replicas: Replicas, partition: Partition): Feeding {
 
 /** The page is empty if its first entry is not applied yet, or has left the log meanwhile. */
 async function appliedEntries(
+  replicas: Replicas,
+  partition: Partition,
+  fromIndex: LogIndex,
+): Promise<readonly Entry[]> {
+  return decidedEntries(replicas, partition, await loggedEntries(replicas, partition, fromIndex));
+}
+
+async function loggedEntries(
   replicas: Replicas,
   { id: partitionId, raft: { log }, applying }: Partition,
   fromIndex: LogIndex,

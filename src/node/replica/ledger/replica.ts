@@ -14,6 +14,7 @@ import {
   ledgerPart,
   partOf,
   payloadTimestamp,
+  skipped,
   storedData,
 } from '../../shared/index.ts';
 import { damagedBase, openStored } from '../snapshots/stored.ts';
@@ -63,7 +64,8 @@ export function applyToLedger(
     receipt,
     isRecalled,
     forgottenStamp: ledger.forgottenStamp,
-    ownResults: isRecalled ? undefined : ownResults,
+    // The receipt turns a skipped command into an error.
+    ownResults: isRecalled || ownResults?.includes(skipped) ? undefined : ownResults,
   };
 }
 

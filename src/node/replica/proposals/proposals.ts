@@ -246,12 +246,15 @@ function trySettle(
  * A snapshot replaced the entries up to `index`. The outcome of writes among them is not known
  * here.
  */
-export function settleSkipped(partition: Partition, index: LogIndex): void {
+export function settleSkipped(
+  partition: Partition,
+  index: LogIndex,
+  reason = 'a snapshot replaced its entry',
+): void {
   const { proposals } = partition;
   const skipped = proposals.pending.filter(({ firstIndex }) => firstIndex <= index);
   proposals.pending = proposals.pending.slice(skipped.length);
-  for (const proposal of skipped)
-    fail(partition, proposal, outcomeUnknown(partition, 'a snapshot replaced its entry'));
+  for (const proposal of skipped) fail(partition, proposal, outcomeUnknown(partition, reason));
 }
 
 /**

@@ -79,6 +79,8 @@ export function proposeStep(
   const { type, data } = must(given, 'a step has a payload');
   const step = decode(rangeStepCodec, data);
   if (step.version <= ranging.applied.version) throw partitionBusy(id, 'the step was made already');
+  if (replicas.skips.givenUpIds.has(step.targetId))
+    throw partitionBusy(id, 'its split was given up');
   if (isJoint(raft.confState) || raft.pendingConfChangeIndex > raft.log.appliedIndex)
     throw partitionBusy(id, 'its members are being changed');
   const payload = new OutgoingPayload(

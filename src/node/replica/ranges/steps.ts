@@ -10,6 +10,7 @@ import { moveOf } from '../feed/moves.ts';
 import { splitLedger } from '../ledger/replica.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleApplied } from '../proposals/proposals.ts';
+import { splitNaming } from '../skips/naming.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteRange } from '../state/ranges.ts';
@@ -52,7 +53,10 @@ export async function tryApplyStep(
     // The index in a machine's own store does not show the step. So the commit index is stored
     // first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
-    if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
+    if (step.kind === 'split') {
+      const seed = (): Promise<void> => seedTarget(replicas, partition, { entry, step });
+      await splitNaming(replicas, partition, { entry, step, seed });
+    }
     if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
     if (step.kind === 'split')
       await replaceRange(replicas, partition, { ...step, index: entry.index });

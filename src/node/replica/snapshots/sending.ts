@@ -14,6 +14,7 @@ import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/index.ts';
 import { pieceBytesMax } from '../../shared/index.ts';
+import { passesGate } from '../skips/gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/transfers.ts';
@@ -41,6 +42,10 @@ export function startSnapshotSend(
 ): void {
   const peer = replicas.peers.nodeIds.get(message.to);
   if (peer === undefined) return;
+  if (!passesGate(replicas, partition, peer)) {
+    reportSnapshot(partition.raft, message.to, false);
+    return;
+  }
   const key = keyOf(partition, peer);
   const present = replicas.snapshots.sends.get(key);
   // The hold comes first, because the end of the present transfer removes all snapshots that

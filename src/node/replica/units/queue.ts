@@ -6,6 +6,7 @@ import type { StorageApply } from '../../../raft/ready.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { EntryKind } from '../../../raft/types.ts';
 import { isSystemType, payloadType, systemTypes } from '../../shared/index.ts';
+import { decidedEntries } from '../skips/gate.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -17,7 +18,8 @@ export function enqueueApply(
   request: StorageApply,
 ): void {
   const { units } = partition.applying;
-  const { entries, response } = request;
+  const { response } = request;
+  const entries = decidedEntries(replicas, partition, request.entries);
   let from = 0;
   for (let at = 0; at < entries.length; at++) {
     const special = specialUnit(entries[at] as Entry);

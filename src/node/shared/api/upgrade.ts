@@ -20,7 +20,8 @@ export type FeatureName =
   | 'gaps'
   | 'groups'
   | 'services'
-  | 'journals';
+  | 'journals'
+  | 'skips';
 
 /** A member that keeps the cluster from using a feature. */
 export interface FeatureObstacle {

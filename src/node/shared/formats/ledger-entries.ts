@@ -238,7 +238,7 @@ export function applicationEntries(
 ): readonly ApplicationEntry[] {
   const seen: ApplicationEntry[] = [];
   visitCommands(entry, content, (index, timestamp, { type, data }) => {
-    seen.push({ index, term: entry.term, timestamp, type, data });
+    if (type !== systemTypes.skipped) seen.push({ index, term: entry.term, timestamp, type, data });
   });
   return seen;
 }

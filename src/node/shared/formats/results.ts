@@ -12,6 +12,11 @@ export type PackedResult = Uint8Array | string;
 /** Stands for a result that is not kept. It is no JSON, so that no release can unpack it. */
 export const lostResult: PackedResult = '?';
 
+/** The result of a command that an operator has skipped. */
+export const skipped: unique symbol = Symbol('skipped');
+/** No JSON either. */
+const skippedResult: PackedResult = '!';
+
 /** A result in a receipt. */
 export type KeptResult = PackedResult | DeferredResult;
 
@@ -55,6 +60,7 @@ export const packedResult: Codec<KeptResult> = {
 };
 
 export function keptResult(machine: StateMachine | undefined, result: unknown): KeptResult {
+  if (result === skipped) return skippedResult;
   const codec = machine?.resultCodec;
   if (isSmall(result)) return new DeferredResult(codec, result, smallLengthMax);
   // A codec might tell an object from its copy.
@@ -102,13 +108,21 @@ export function packResult(
   }
 }
 
-/** @param place the position of the write @throws RESULT_UNAVAILABLE */
+/** @param place the position of the write @throws RESULT_UNAVAILABLE, COMMAND_SKIPPED */
 export function unpackResults(
   machine: StateMachine | undefined,
   kept: readonly KeptResult[] | undefined,
   { partitionId, index }: { readonly partitionId: number; readonly index: number },
 ): readonly unknown[] {
   const packed = kept?.map(packedOf);
+  if (packed?.includes(skippedResult)) {
+    const isOfBatch = packed.length > 1;
+    const what = isOfBatch ? 'a command of this batch; the others were applied' : 'this command';
+    throw new KommanderError(
+      `entry ${index} of partition ${partitionId} stopped its replicas, and an operator has skipped ${what}; do not send it again unchanged`,
+      { code: 'COMMAND_SKIPPED', details: { partitionId, index }, mayHaveCommitted: isOfBatch },
+    );
+  }
   let cause: unknown;
   try {
     if (packed?.includes(lostResult) === false)

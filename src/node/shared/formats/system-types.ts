@@ -20,6 +20,8 @@ export const systemTypes = {
   ledger: '_ledger',
   /** A step of a service, which the state machine applies: an encoded `ServiceStep`. */
   service: serviceStepType as typeof serviceStepType,
+  /** Takes the place of a skipped command within an entry of the ledger (`skips.ts`). */
+  skipped: '_skipped',
   /** Asks the leader to change members (`cluster/membership-changes.ts`). Never in a log. */
   membership: '_membership',
   /** Asks the leader for members and caught-up learners (`members-answer.ts`). Never in a log. */

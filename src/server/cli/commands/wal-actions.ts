@@ -4,9 +4,11 @@ import type { Command } from 'commander';
 import {
   convertStore,
   entryCounter,
+  listSkips,
   type RepairPeers,
   repairStore,
   reportOf,
+  skipInStore,
   withClosedStore,
 } from '../../../offline/index.ts';
 import { usageError } from '../../input/usage-error.ts';
@@ -56,6 +58,27 @@ export async function runConvert(
     command,
     `${to}: ${partitionCount} partitions, ${entryCount} entries, engine ${engine}, compared with ${from}`,
   );
+}
+
+/** Without `entry`, it only lists. */
+export async function runSkip(
+  command: Command,
+  path: string,
+  entry: string | undefined,
+): Promise<void> {
+  if (entry !== undefined) {
+    const what = await skipInStore(path, entry);
+    if (isJson(command)) return print(jsonLine({ path, entry, what }));
+    return note(command, `${path}: skips ${what}, entry ${entry}; start the node`);
+  }
+  const entries = await listSkips(path);
+  if (isJson(command)) return print(jsonLine({ path, entries }));
+  if (entries.length === 0)
+    note(
+      command,
+      `${path}: has not stopped at any entry. If the node hangs, start it once more, and kill it when it hangs again`,
+    );
+  for (const { text } of entries) print(`${path}: ${text}\n`);
 }
 
 export async function runRepair(command: Command, path: string): Promise<void> {

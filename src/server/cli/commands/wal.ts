@@ -95,6 +95,25 @@ export function addWalCommands(program: Command): void {
       },
     );
 
+  addCommand(wal, {
+    name: 'skip',
+    summary: 'skip the entry at which a node has stopped',
+    description:
+      'Shows the entries at which a stopped node has failed or hung. With --entry, the node skips that command or timer, ' +
+      'or gives up that split, from its next start on, and so do all other replicas. This cannot be undone.',
+    examples: {
+      'Show where node a has stopped': 'kommander wal skip ./data/a',
+      'Skip that entry': 'kommander wal skip ./data/a --entry 1:42:3',
+    },
+  })
+    .argument('<DIR>')
+    .option('--entry <NAME>', 'the entry, as the node has named it')
+    .addOption(jsonOption())
+    .action(async (path: string, options: { readonly entry?: string }, command: Command) => {
+      const { runSkip } = await import('./wal-actions.ts');
+      await runSkip(command, path, options.entry);
+    });
+
   addClusterCommand(wal, {
     name: 'repair',
     summary: 'repair a damaged store with what its peers have committed',

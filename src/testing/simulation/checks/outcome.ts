@@ -184,12 +184,17 @@ export async function checkStoredLog(
   for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
     const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
     const stored = await life.host.replicas.wal.read(range);
-    for (const entry of stored) checkStoredEntry(life, order, entry);
+    for (const entry of stored) checkStoredEntry(world, life, order, entry);
     fromIndex += stored.length;
   }
 }
 
-function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): void {
+function checkStoredEntry(
+  { play }: World,
+  { seat }: Life,
+  order: AppliedOrder,
+  entry: Entry,
+): void {
   // The command that was applied at a placeholder's index is stored in a later entry.
   if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
   const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
@@ -197,7 +202,7 @@ function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): vo
   for (const { index, type, data } of isStep
     ? [{ ...entry, ...decodePayload(entry) }]
     : applicationEntries(entry))
-    contents.set(index, contentOf(type, data));
+    contents.set(index, play?.stopsAll?.({ type, data }) ? undefined : contentOf(type, data));
   for (const [index, content] of contents) {
     const given = order.entries.get(index);
     if (given?.content === content && (given?.term ?? entry.term) === entry.term) continue;

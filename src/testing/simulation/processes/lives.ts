@@ -27,6 +27,7 @@ import { type Life, openLives, raftOf, type Seat, tellMoment, type World } from 
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
 import { logListeners, machineOptions, noteJump, noteMembers } from './machines.ts';
+import { skipIfOrdered, tryOrderSkip } from './skipping.ts';
 
 /** Begins a process on a seat that has none. */
 export function beginLife(world: World, seat: Seat): void {
@@ -80,6 +81,7 @@ function unevenClock({ settings }: World, { nodeId, livesCount }: Seat) {
 async function openLife(world: World, life: Life): Promise<void> {
   const { seat, clock } = life;
   const { nodeId, disk } = seat;
+  if (seat.entryToSkip !== undefined) await skipIfOrdered(life);
   const host = await openHost(
     {
       nodeId,
@@ -150,7 +152,8 @@ function noteOpenFailed(world: World, life: Life, error: unknown): void {
     world.violation ??= cause;
     return;
   }
-  if (isKommanderError(error, 'APPLY_FAILED') && life.failedMachines.size > 0) {
+  const isExpected = life.failedMachines.size > 0 || tryOrderSkip(world, life, error);
+  if (isKommanderError(error, 'APPLY_FAILED') && isExpected) {
     afterMachineFailure(world, seat);
     return;
   }

@@ -89,6 +89,7 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
     },
     isAltered,
+    stopsAll: world.play?.stopsAll,
     digests() {
       coverage.digestGiven += 1;
       if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);

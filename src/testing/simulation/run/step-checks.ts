@@ -25,6 +25,7 @@ import {
 } from '../processes/lives.ts';
 import { noteLogOnly } from '../processes/machines.ts';
 import { noteRefused } from '../processes/operator.ts';
+import { tryOrderSkip } from '../processes/skipping.ts';
 import {
   checkReplica,
   newReplicaWatch,
@@ -144,7 +145,8 @@ function noteStopped(world: World, life: Life, partitionId: number, stopped: Err
     noteRotten(world, life.seat);
     return;
   }
-  if (isKommanderError(stopped, 'APPLY_FAILED') && life.failedMachines.has(partitionId)) {
+  const isExpected = life.failedMachines.has(partitionId) || tryOrderSkip(world, life, stopped);
+  if (isKommanderError(stopped, 'APPLY_FAILED') && isExpected) {
     afterMachineFailure(world, life.seat);
     return;
   }

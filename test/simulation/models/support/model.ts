@@ -42,6 +42,8 @@ export interface ModelParts<Machine extends StateMachine> {
   stateMachine?(partitionId: PartitionId, nodeId: NodeId): Machine;
   /** Whether the model has changed this state without an entry, so that it may differ. */
   isAltered?(machine: Machine): boolean;
+  /** Whether every replica stops at this entry. The operator then skips it. */
+  readonly stopsAll?: (entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /**
@@ -80,6 +82,8 @@ export interface ModelRun<Counter extends string = string> {
   readonly clocksRightSinceMs: number;
   /** How often nodes have corrected their time. */
   readonly timeCorrectionCount: number;
+  /** Changes when the node's disk is emptied. */
+  diskOf(nodeId: NodeId): object | undefined;
   /** The key with this number, for the model's writes. */
   key(number: number): string;
   /** Waits in true time, for clients and `finish`. An actor uses its process's `sleep`. */

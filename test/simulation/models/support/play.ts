@@ -93,6 +93,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     get timeCorrectionCount() {
       return world.coverage.timeCorrected;
     },
+    diskOf: (nodeId) => world.seats.get(nodeId)?.durable,
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {
@@ -114,6 +115,7 @@ function playOf(stage: Stage): Play {
     machine: (id, nodeId) =>
       observed(stage, parts.stateMachine?.(id, nodeId) ?? world.makeMachine(id)),
     isAltered: (machine) => parts.isAltered?.(machine) === true,
+    stopsAll: parts.stopsAll,
     nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
     keyOf: (entry) => must(parts.keyOf, 'a model has keyOf where partitions change')(entry),
     fixedIds: parts.fixedIds ?? [],

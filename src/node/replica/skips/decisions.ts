@@ -1,0 +1,196 @@
+// Takes the decision to skip an entry: from the operator at a start, or from a peer. A replica takes
+// it only while its state lacks the entry. If one replica has applied what another skips, the one
+// that has a majority of the voters against it stops.
+
+import { choice, encode } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { callPeer, noteSkipsUsed, type Topic } from '../../peers/index.ts';
+import {
+  entryName,
+  limitsOf,
+  metaKeys,
+  type NamedEntry,
+  originalIndex,
+  skipsCodec,
+  skipsMax,
+} from '../../shared/index.ts';
+import { isLeading, partitionOf } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import type { PartitionSkips } from '../state/skips.ts';
+import { enqueueCommit, storeMeta } from '../storage/queue.ts';
+import { forgetStop } from './stops.ts';
+
+const answers = ['agreed', 'applied', 'later'] as const;
+type Answer = (typeof answers)[number];
+
+/** Takes skips that are stored, or are about to be. */
+export function addSkips(replicas: Replicas, added: readonly NamedEntry[]): void {
+  const { decided, givenUpIds } = replicas.skips;
+  for (const skip of added) {
+    const entries = [...(decided.get(skip.partitionId)?.entries ?? []), skip];
+    decided.set(skip.partitionId, { entries, agreed: new Set(), unasked: new Map() });
+    if (skip.split !== undefined) givenUpIds.add(skip.split.targetId);
+    noteSkipsUsed(replicas.peers);
+  }
+}
+
+/** Called at a start, when the replica knows what its state has, and before its first entry. */
+export async function takeWantedSkip(replicas: Replicas, partition: Partition): Promise<void> {
+  const stop = replicas.skips.stops.get(partition.id);
+  if (stop?.isSkipWanted !== true) return;
+  forgetStop(replicas, partition.id);
+  if (!hasApplied(replicas, partition, stop) && hasRoom(replicas, 1)) {
+    decide(replicas, partition, stop);
+    return stored(replicas);
+  }
+  const reason = hasRoom(replicas, 1)
+    ? 'the replica has applied the entry since it stopped there'
+    : `the node has ${skipsMax} skips, the maximum`;
+  const fields = { partitionId: partition.id, entry: entryName(stop), reason };
+  replicas.observe({ level: 'error', name: 'skip-refused', fields });
+}
+
+/** The request has all skips of one partition. */
+export const skipsTopic: Topic<readonly NamedEntry[], Answer, Replicas> = {
+  name: 'skips',
+  room: 'upkeep',
+  request: skipsCodec,
+  response: choice(answers),
+  async answer(replicas, asked, from) {
+    const partition = partitionOf(replicas, asked[0]?.partitionId ?? 0);
+    const known = new Set(replicas.skips.decided.get(partition.id)?.entries.map(entryName));
+    const news = asked.filter((skip) => !known.has(entryName(skip)));
+    const applied = news.find((skip) => hasApplied(replicas, partition, skip));
+    if (applied !== undefined) {
+      noteOpponent(replicas, partition, from, `has applied entry ${entryName(applied)}`);
+      return 'applied';
+    }
+    if (!hasRoom(replicas, news.length)) return 'later';
+    if (news.some((skip) => mayBeApplying(replicas, partition, skip))) return 'later';
+    for (const skip of news) decide(replicas, partition, skip);
+    await stored(replicas);
+    return 'agreed';
+  },
+};
+
+/** Asks the peers whose messages have met the gate. Called at every tick. */
+export function askForAgreement(replicas: Replicas): void {
+  for (const [partitionId, own] of replicas.skips.decided)
+    for (const [peer, isAsking] of own.unasked)
+      if (!isAsking) void ask(replicas, partitionId, own, peer);
+}
+
+/**
+ * The splits that a majority of their source's voters has given up, if this node leads the source.
+ * Their targets can never commit a write.
+ */
+export function givenUpSplits(replicas: Replicas): { version: number; rangeVersion: number }[] {
+  return replicas.cluster.map.changes.flatMap(({ version, sourceId }) => {
+    const own = replicas.skips.decided.get(sourceId);
+    const skip = own?.entries.find(({ split }) => split?.version === version);
+    const source = replicas.partitions.get(sourceId);
+    if (own === undefined || skip === undefined || source === undefined) return [];
+    const isDecided = isMajority(source, new Set([source.raft.id, ...own.agreed]));
+    if (!isLeading(replicas, source) || !isDecided || appliedIndex(source) < skip.index) return [];
+    return { version, rangeVersion: source.ranging.applied.version };
+  });
+}
+
+/** Never rejects. The next message that meets the gate repeats a call that has failed. */
+async function ask(
+  replicas: Replicas,
+  partitionId: PartitionId,
+  own: PartitionSkips,
+  peer: NodeId,
+): Promise<void> {
+  const replicaId = replicas.peers.replicaIds.get(peer) ?? 0;
+  own.unasked.set(peer, true);
+  try {
+    const call = { topic: skipsTopic, request: own.entries, limits: limitsOf(replicas, {}) };
+    const answer = await callPeer(replicas.peers, peer, call);
+    if (answer === 'agreed') own.agreed.add(replicaId);
+    const how = `skips entry ${own.entries.map(entryName).join(' and ')}`;
+    if (answer === 'applied') noteOpponent(replicas, partitionOf(replicas, partitionId), peer, how);
+  } catch (error) {
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    replicas.observe({ level, name: 'skip-not-told', fields: { partitionId, peer, error } });
+  }
+  own.unasked.delete(peer);
+}
+
+function decide(replicas: Replicas, partition: Partition, skip: NamedEntry): void {
+  addSkips(replicas, [skip]);
+  storeMeta(replicas, metaKeys.skips, encode(skipsCodec, allSkips(replicas)));
+  const fields = { partitionId: partition.id, entry: entryName(skip), what: skip.what };
+  // The entry may have changed a part of the state, which only a replay undoes.
+  const advice = partition.stopped && { advice: 'the replica has stopped; restart this node' };
+  replicas.observe({ level: 'warn', name: 'skip-decided', fields: { ...fields, ...advice } });
+}
+
+/** Metadata travels with the next write. */
+function stored(replicas: Replicas): Promise<void> {
+  return enqueueCommit(replicas, partitionOf(replicas, 0));
+}
+
+function allSkips({ skips }: Replicas): NamedEntry[] {
+  return [...skips.decided.values()].flatMap(({ entries }) => entries);
+}
+
+function hasRoom(replicas: Replicas, count: number): boolean {
+  return allSkips(replicas).length + count <= skipsMax;
+}
+
+function appliedIndex({ gaps, applying }: Partition): LogIndex {
+  return Math.max(originalIndex(gaps, applying.lastApplied), applying.machineIndex);
+}
+
+function hasApplied(replicas: Replicas, partition: Partition, skip: NamedEntry): boolean {
+  // The target of a split may have got its state from another node, and have taken writes.
+  const target = skip.split && replicas.partitions.get(skip.split.targetId);
+  if (target !== undefined && target.raft.log.lastIndex > 0) return true;
+  return !partition.ranging.applied.isEmptied && appliedIndex(partition) >= skip.index;
+}
+
+/** Whether the entry, or a state that has it, may be on its way to the machine or in its store. */
+function mayBeApplying(replicas: Replicas, partition: Partition, skip: NamedEntry): boolean {
+  const { gaps, raft, applying, snapshots, ranging, stopped } = partition;
+  const target = skip.split && replicas.partitions.get(skip.split.targetId);
+  if (target?.snapshots.receive !== undefined) return true;
+  // Unless the replica has stopped at the entry or before, only its next start can tell.
+  if (stopped !== undefined)
+    return (replicas.skips.stops.get(partition.id)?.index ?? Infinity) > skip.index;
+  if (applying.stage === 'openingStore' || snapshots.receive !== undefined) return true;
+  return !ranging.applied.isEmptied && originalIndex(gaps, raft.log.commitIndex) >= skip.index;
+}
+
+/** @param how what the replica here has done, unlike the peer's */
+function noteOpponent(replicas: Replicas, partition: Partition, peer: NodeId, how: string): void {
+  const { id: partitionId } = partition;
+  const opponents = replicas.skips.opponents.get(partitionId) ?? new Set();
+  replicas.skips.opponents.set(partitionId, opponents);
+  const replicaId = replicas.peers.replicaIds.get(peer) ?? 0;
+  if (!opponents.has(replicaId)) {
+    const reason = `this replica ${how}, unlike that of the peer, so the two do not work together`;
+    replicas.observe({
+      level: 'error',
+      name: 'skip-disputed',
+      fields: { partitionId, peer, reason },
+    });
+  }
+  opponents.add(replicaId);
+  if (!isMajority(partition, opponents)) return;
+  const error = new KommanderError(
+    `the replica of partition ${partitionId} ${how}, unlike most voters, and has stopped; start this node with an empty directory, and readmit it`,
+    { code: 'APPLY_FAILED', details: { partitionId } },
+  );
+  replicas.loop.stopPartition(partition, error);
+}
+
+function isMajority({ raft }: Partition, replicaIds: ReadonlySet<ReplicaId>): boolean {
+  const { voters } = raft.confState;
+  return 2 * voters.filter((id) => replicaIds.has(id)).length > voters.length;
+}

@@ -1,0 +1,33 @@
+// A replica with skips exchanges no message with a peer until that peer has stored the same skips.
+// So a new replica has them before it gets the entry, and replicas that disagree never form a
+// quorum together. To Raft, this is a partition of the network.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Entry } from '../../../raft/types.ts';
+import { peerLacks } from '../../peers/index.ts';
+import { withoutSkipped } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** Whether the partition's messages pass to and from the peer. If not, the peer will be asked. */
+export function passesGate({ skips, peers }: Replicas, { id }: Partition, peer: NodeId): boolean {
+  if (skips.decided.size === 0) return true;
+  // Another node may have made the split. Without this node's help, its target commits nothing.
+  if (skips.givenUpIds.has(id)) return false;
+  const own = skips.decided.get(id);
+  if (own === undefined) return true;
+  if (peerLacks(peers, peer, 'skips')) return false;
+  if (own.agreed.has(peers.replicaIds.get(peer) ?? 0)) return true;
+  if (!own.unasked.has(peer)) own.unasked.set(peer, false);
+  return false;
+}
+
+/** Committed entries of the partition, as its skips leave them. */
+export function decidedEntries(
+  { skips }: Replicas,
+  { id, gaps }: Partition,
+  entries: readonly Entry[],
+): readonly Entry[] {
+  const own = skips.decided.get(id);
+  return own === undefined ? entries : withoutSkipped(own.entries, gaps, entries);
+}

@@ -1,0 +1,198 @@
+// Finds out in which command, timer or split a state machine fails or hangs. A typed machine says
+// which command it runs. Any other machine takes batches, so the batch at which it has stopped is
+// given to it one entry at a time.
+
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../../base/errors.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import type { RangeStep } from '../../../cluster/map-format.ts';
+import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import type { Entry } from '../../../raft/types.ts';
+import type { CommandEntry } from '../../../typed/definition.ts';
+import type { CommandWatch, RunningTimer } from '../../../typed/instance.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import type { ApplyNote, NodeSettings, Stop } from '../../shared/index.ts';
+import { isFromBefore, openNote } from '../../shared/index.ts';
+import { machineFailed } from '../machine-failed.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { stoppedAt } from './stops.ts';
+
+type Results = ReturnType<StateMachine['apply']>;
+
+/** Characters of a name, id or key in a message. */
+const shownLengthMax = 100;
+
+/** Runs in the thread of a typed machine, and tells the node's thread by the error that it throws. */
+export class MachineWatch implements CommandWatch {
+  readonly #directory: string | undefined;
+  readonly #startMs: number;
+  #note: ApplyNote | undefined;
+  #entry: CommandEntry | undefined;
+  #command: string | undefined;
+  #timer: RunningTimer | undefined;
+
+  constructor({ evidenceDirectory, clock }: NodeSettings) {
+    this.#directory = evidenceDirectory;
+    this.#startMs = clock.wallMs();
+  }
+
+  batch<Result>([first]: readonly CommittedEntry[], apply: () => Result): Result {
+    const isNoted = first !== undefined && isFromBefore(first, this.#startMs);
+    this.#note = isNoted ? openNote(this.#directory, first.partitionId) : undefined;
+    return guarded(this.#note, apply, (cause) => {
+      if (this.#entry === undefined) return cause;
+      const { index, term, timer, what } = this.#stopAt(this.#entry);
+      const details = { failedIndex: index, term, what, ...(timer !== undefined && { timer }) };
+      return new FreeKommanderError(`${what} has failed`, { code: 'APPLY_FAILED', details, cause });
+    });
+  }
+
+  enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void {
+    this.#entry = entry;
+    this.#command = command;
+    this.#timer = timer;
+    this.#note?.write(this.#stopAt(entry));
+  }
+
+  leave(): void {
+    this.#entry = undefined;
+  }
+
+  #stopAt({ partitionId, index, term }: CommandEntry): Stop {
+    const timer = this.#timer;
+    const command =
+      this.#command === undefined ? 'a command of apply' : `the command ${shown(this.#command)}`;
+    const what =
+      timer === undefined
+        ? command
+        : `${command} of the timer ${shown(timer.id)} of the key ${shown(timer.key)}`;
+    return { partitionId, index, term, timer: timer?.ordinal, what, isSkipWanted: false };
+  }
+}
+
+/** Calls the partition's `apply` with at least one entry. @throws APPLY_FAILED */
+export function applyNaming(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Results {
+  const stop = replicas.skips.stops.get(partition.id);
+  if (stop === undefined || instanceOf(partition.machine) !== undefined)
+    return applyBatch(replicas, partition, entries);
+  const { index: lastIndex, fromIndex = lastIndex } = stop;
+  const suspects = entries.filter(({ index }) => index >= fromIndex && index <= lastIndex);
+  if (suspects.length === 0) return applyBatch(replicas, partition, entries);
+  return applyInTurn(replicas, partition, [
+    entries.filter(({ index }) => index < fromIndex),
+    ...suspects.map((entry) => [entry]),
+    entries.filter(({ index }) => index > lastIndex),
+  ]);
+}
+
+/** Runs the part of a split that can still be given up. @throws what `seed` throws */
+export function splitNaming(
+  replicas: Replicas,
+  source: Partition,
+  split: { readonly entry: Entry; readonly step: RangeStep; readonly seed: () => Promise<void> },
+): Promise<void> {
+  const { index, term } = split.entry;
+  const { targetId, version } = split.step;
+  const what = `the split that makes partition ${targetId}`;
+  const place = { partitionId: source.id, index, term };
+  const stop = { ...place, split: { targetId, version }, what, isSkipWanted: false };
+  const note = openNote(replicas.settings.evidenceDirectory, source.id);
+  note?.write(stop);
+  return guarded(note, split.seed, (error) => {
+    const isBlank = replicas.partitions.get(targetId)?.raft.log.lastIndex === 0;
+    const isOfMachine = isKommanderError(error, 'APPLY_FAILED');
+    return isBlank && isOfMachine ? stoppedAt(replicas, source, stop, error) : error;
+  });
+}
+
+export function applyFailed(
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+  cause: unknown,
+): KommanderError {
+  const from = entries[0]?.index;
+  const to = entries.at(-1)?.index;
+  return machineFailed(partition, `failed on entries ${from} to ${to}`, cause, { from, to });
+}
+
+async function applyInTurn(
+  replicas: Replicas,
+  partition: Partition,
+  batches: readonly (readonly CommittedEntry[])[],
+): Promise<readonly unknown[]> {
+  const results: unknown[] = [];
+  for (const batch of batches) {
+    if (batch.length === 0 || replicas.node.state === 'closed') continue;
+    const own = (await applyBatch(replicas, partition, batch)) ?? new Array(batch.length);
+    for (const result of own) results.push(result);
+  }
+  return results;
+}
+
+function applyBatch(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Results {
+  const { id: partitionId, machine } = partition;
+  if (machine === undefined) return undefined;
+  const isTyped = instanceOf(machine) !== undefined;
+  const isNoted = !isTyped && isFromBefore(entries[0] as CommittedEntry, replicas.skips.startMs);
+  const note = isNoted ? openNote(replicas.settings.evidenceDirectory, partitionId) : undefined;
+  note?.write(batchStop(entries));
+  // The state machine gets a copy of the list, because it may empty the list.
+  const apply = (): Results => machine.apply([...entries]);
+  return guarded(note, apply, (thrown) => {
+    const told = isTyped ? toldStop(partition, thrown) : undefined;
+    const error = applyFailed(partition, entries, told ? (thrown as Error).cause : thrown);
+    const stop = isTyped ? told : batchStop(entries);
+    return stop === undefined ? error : stoppedAt(replicas, partition, stop, error);
+  });
+}
+
+function batchStop(entries: readonly CommittedEntry[]): Stop {
+  const { partitionId, index, term, type } = entries.at(-1) as CommittedEntry;
+  const fromIndex = entries.length === 1 ? undefined : entries[0]?.index;
+  const what = `a command of the type ${shown(type)}`;
+  return { partitionId, index, term, fromIndex, what, isSkipWanted: false };
+}
+
+/** The command that a `MachineWatch` has named. */
+function toldStop({ id: partitionId }: Partition, thrown: unknown): Stop | undefined {
+  if (!isKommanderError(thrown, 'APPLY_FAILED') || !('failedIndex' in thrown.details))
+    return undefined;
+  const told = thrown.details as unknown as Stop & { readonly failedIndex: number };
+  const { failedIndex: index, term, timer, what } = told;
+  return { partitionId, index, term, timer, what, isSkipWanted: false };
+}
+
+/** Runs `work`, which may return a promise. Then it removes the note, and converts an error. */
+function guarded<Result>(
+  note: ApplyNote | undefined,
+  work: () => Result,
+  errorOf: (thrown: unknown) => unknown,
+): Result {
+  const fail = (thrown: unknown): never => {
+    note?.remove();
+    throw errorOf(thrown);
+  };
+  let result: Result;
+  try {
+    result = work();
+  } catch (thrown) {
+    return fail(thrown);
+  }
+  const end = <Value>(value: Value): Value => {
+    note?.remove();
+    return value;
+  };
+  return isThenable(result) ? (Promise.resolve(result).then(end, fail) as Result) : end(result);
+}
+
+function shown(text: string): string {
+  return JSON.stringify(text.slice(0, shownLengthMax));
+}

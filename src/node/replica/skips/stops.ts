@@ -1,0 +1,84 @@
+// Remembers the entry at which a replica has failed, or in which its process has ended. An operator
+// can skip only such an entry, so a mistyped name costs no write.
+
+import { encode } from '../../../base/codec.ts';
+import { FreeKommanderError, type KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import {
+  entryName,
+  metaKeys,
+  originalIndex,
+  readNotes,
+  removeNote,
+  type Stop,
+  skipsMax,
+  stopsCodec,
+  stopText,
+} from '../../shared/index.ts';
+import { lackedVersion } from '../machine-failed.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { storeMeta } from '../storage/queue.ts';
+import { scheduleTurn } from '../turns.ts';
+
+/** Takes the stored stops, and the notes of a process that was killed. Called at a start. */
+export function loadStops(replicas: Replicas, stored: readonly Stop[]): void {
+  const { skips, settings } = replicas;
+  for (const stop of stored) skips.stops.set(stop.partitionId, stop);
+  for (const note of readNotes(settings.evidenceDirectory)) {
+    const { partitionId } = note;
+    removeNote(settings.evidenceDirectory, partitionId);
+    if (skips.stops.get(partitionId)?.isSkipWanted === true) continue;
+    keepStop(replicas, note);
+    const reason = `the last run ended while it applied an entry, and may have hung in ${stopText(note)}`;
+    const fields = { partitionId, ...nameOf(note), reason };
+    replicas.observe({ level: 'warn', name: 'entry-unfinished', fields });
+  }
+}
+
+/** Remembers where the machine has failed. @returns the error, which then names the entry */
+export function stoppedAt(
+  replicas: Replicas,
+  partition: Partition,
+  stop: Stop,
+  error: KommanderError,
+): KommanderError {
+  // A skip does not help against a damaged store, or against code that the node lacks.
+  if (partition.trouble !== undefined || lackedVersion(error) !== undefined) return error;
+  keepStop(replicas, stop);
+  return new FreeKommanderError(`${error.message}. It failed in ${stopText(stop)}`, {
+    code: 'APPLY_FAILED',
+    details: { ...error.details, ...nameOf(stop) },
+    cause: error.cause,
+  });
+}
+
+/** Called when the replica has applied further entries. */
+export function forgetPassedStop(replicas: Replicas, { id, gaps, applying }: Partition): void {
+  const stop = replicas.skips.stops.get(id);
+  if (stop !== undefined && stop.index <= originalIndex(gaps, applying.lastApplied))
+    forgetStop(replicas, id);
+}
+
+export function forgetStop(replicas: Replicas, partitionId: PartitionId): void {
+  replicas.skips.stops.delete(partitionId);
+  storeStops(replicas);
+}
+
+function keepStop(replicas: Replicas, stop: Stop): void {
+  const { stops } = replicas.skips;
+  // The oldest makes room. Its replica names its entry again at the next attempt.
+  if (stops.size >= skipsMax && !stops.has(stop.partitionId))
+    stops.delete(stops.keys().next().value ?? 0);
+  stops.set(stop.partitionId, stop);
+  storeStops(replicas);
+}
+
+function storeStops(replicas: Replicas): void {
+  storeMeta(replicas, metaKeys.stops, encode(stopsCodec, [...replicas.skips.stops.values()]));
+  scheduleTurn(replicas);
+}
+
+function nameOf(stop: Stop): { readonly entry?: string } {
+  return stop.fromIndex === undefined ? { entry: entryName(stop) } : {};
+}

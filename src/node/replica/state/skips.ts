@@ -1,0 +1,37 @@
+// The entries at which the replicas of this node have stopped, and those that they skip.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import type { NamedEntry, Stop } from '../../shared/index.ts';
+
+/** The skips of one partition. A further skip replaces the whole record. */
+export interface PartitionSkips {
+  readonly entries: readonly NamedEntry[];
+  /** The replicas that are known to have stored all of them. */
+  readonly agreed: Set<ReplicaId>;
+  /** The peers that are yet to be asked for that, and whether a call is under way. */
+  readonly unasked: Map<NodeId, boolean>;
+}
+
+export interface Skips {
+  readonly decided: Map<PartitionId, PartitionSkips>;
+  /** The new partitions of splits that were given up. */
+  readonly givenUpIds: Set<PartitionId>;
+  /** The last stop of each replica that has not passed its entry since. */
+  readonly stops: Map<PartitionId, Stop>;
+  /** The replicas that have applied what the one here skips, or skip what it has applied. */
+  readonly opponents: Map<PartitionId, Set<ReplicaId>>;
+  /** The time of day at the node's start. */
+  readonly startMs: number;
+}
+
+export function newSkips(startMs: number): Skips {
+  return {
+    decided: new Map(),
+    givenUpIds: new Set(),
+    stops: new Map(),
+    opponents: new Map(),
+    startMs,
+  };
+}

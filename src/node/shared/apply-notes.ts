@@ -1,0 +1,86 @@
+// A process that hangs in a state machine cannot say where, so it says so beforehand: while it
+// applies entries from before its start, a file in `evidenceDirectory` names them. Later entries are
+// not noted, so the usual path writes nothing. A note need only outlast its process, and is not
+// synced. It is an aid, so a file system that refuses it stops nothing.
+
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { ByteReader } from '../../base/bytes.ts';
+import { encodeShared } from '../../base/codec.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { type Stop, stopsCodec } from './formats/skips.ts';
+
+/** The note of one partition. */
+export interface ApplyNote {
+  write(stop: Stop): void;
+  remove(): void;
+}
+
+/** Whether an earlier process of this node may have ended in the entry. */
+export function isFromBefore({ restored, timestamp }: CommittedEntry, startMs: number): boolean {
+  return restored || timestampWallMs(timestamp) < startMs;
+}
+
+export function openNote(
+  directory: string | undefined,
+  partitionId: PartitionId,
+): ApplyNote | undefined {
+  if (directory === undefined) return undefined;
+  const path = notePath(directory, partitionId);
+  const open = (): number => openSync(path, 'w', 0o600);
+  const file =
+    attempt(open) ??
+    attempt(() => {
+      mkdirSync(directory, { recursive: true, mode: 0o700 });
+      return open();
+    });
+  if (file === undefined) return undefined;
+  return {
+    write(stop) {
+      const bytes = encodeShared(stopsCodec, [stop]);
+      attempt(() => writeSync(file, bytes, 0, bytes.byteLength, 0));
+    },
+    remove() {
+      attempt(() => closeSync(file));
+      removeNote(directory, partitionId);
+    },
+  };
+}
+
+/** The notes that a process has left. */
+export function readNotes(directory: string | undefined): Stop[] {
+  if (directory === undefined) return [];
+  const names = attempt(() => readdirSync(directory)) ?? [];
+  // The rest of a longer note may follow, and a power cut may have left anything.
+  const read = (name: string): readonly Stop[] =>
+    stopsCodec.read(new ByteReader(readFileSync(join(directory, name))));
+  return names
+    .filter((name) => /^applying-\d+$/.test(name))
+    .flatMap((name) => attempt(() => read(name)) ?? []);
+}
+
+export function removeNote(directory: string | undefined, partitionId: PartitionId): void {
+  if (directory !== undefined) attempt(() => rmSync(notePath(directory, partitionId)));
+}
+
+function notePath(directory: string, partitionId: PartitionId): string {
+  return join(directory, `applying-${partitionId}`);
+}
+
+function attempt<Result>(work: () => Result): Result | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}

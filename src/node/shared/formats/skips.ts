@@ -1,0 +1,148 @@
+// The entries at which a node has stopped, those that an operator has decided to skip, and what a
+// skip makes of an entry. Stored logs never change: whoever reads committed entries passes them
+// through `withoutSkipped` (docs/internals/state-machines.md#skipped-entries).
+
+import { utf8Bytes } from '../../../base/bytes.ts';
+import {
+  type Codec,
+  decode,
+  encode,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  versioned,
+  whole,
+} from '../../../base/codec.ts';
+import { serviceStepCodec, timersSkippedMax } from '../../../ports/service-steps.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Entry, LogEntry, type LogIndex, type Term } from '../../../raft/types.ts';
+import { type Gaps, originalIndex } from './gaps.ts';
+import { effectsOf, type LedgerEntry, ledgerEntryIn, ledgerPayload } from './ledger-entries.ts';
+import { decodeMetadata, metaKeys } from './meta.ts';
+import { encodePayload, OutgoingPayload, payloadTimestamp } from './payload.ts';
+import { systemTypes } from './system-types.ts';
+
+/** The skips that a node keeps, and also its stops. */
+export const skipsMax = 1_024;
+
+/** A command, timer or split in a log. */
+export interface NamedEntry {
+  readonly partitionId: PartitionId;
+  /** As the application knows it (`gaps.ts`). A command of a session has an index of its own. */
+  readonly index: LogIndex;
+  readonly term: Term;
+  /** Which of the timers that the entry fires, from 0. */
+  readonly timer?: number | undefined;
+  readonly split?: { readonly targetId: PartitionId; readonly version: number } | undefined;
+  /** For messages, such as `the command "pay"`. */
+  readonly what: string;
+}
+
+/** Where a replica has failed, or where its process has ended. */
+export interface Stop extends NamedEntry {
+  /** Present if the machine had a batch from here to `index`, of which any entry may be at fault. */
+  readonly fromIndex?: LogIndex | undefined;
+  /** Set by the operator. The next start makes a skip of it, unless the replica has the entry. */
+  readonly isSkipWanted: boolean;
+}
+
+const named = {
+  partitionId: whole,
+  index: whole,
+  term: whole,
+  timer: optional(whole),
+  split: optional(record<NonNullable<NamedEntry['split']>>({ targetId: whole, version: whole })),
+  what: text,
+};
+
+export const skipsCodec: Codec<readonly NamedEntry[]> = versioned(
+  1,
+  list(record<NamedEntry>(named), skipsMax),
+);
+
+export const stopsCodec: Codec<readonly Stop[]> = versioned(
+  1,
+  list(record<Stop>({ ...named, fromIndex: optional(whole), isSkipWanted: flag }), skipsMax),
+);
+
+/** @throws WAL_CORRUPT */
+export function storedSkips(meta: ReadonlyMap<string, Uint8Array>): {
+  readonly skips: readonly NamedEntry[];
+  readonly stops: readonly Stop[];
+} {
+  const [skips, stops] = [meta.get(metaKeys.skips), meta.get(metaKeys.stops)];
+  return decodeMetadata('the skipped entries', () => ({
+    skips: skips === undefined ? [] : decode(skipsCodec, skips),
+    stops: stops === undefined ? [] : decode(stopsCodec, stops),
+  }));
+}
+
+/** What an operator types: `PARTITION:INDEX:TERM`, and for a timer also its number. */
+export function entryName({ partitionId, index, term, timer }: NamedEntry): string {
+  return [partitionId, index, term, ...(timer === undefined ? [] : [timer])].join(':');
+}
+
+/** Names a stop, and says what the operator can do. */
+export function stopText(stop: Stop): string {
+  const { partitionId, fromIndex, index, what } = stop;
+  if (fromIndex !== undefined)
+    return `one of the entries ${fromIndex} to ${index} of partition ${partitionId}; the next start applies them one by one, and names it`;
+  const name = entryName(stop);
+  const goal = stop.split === undefined ? 'skip it' : 'give it up';
+  return `${what}, entry ${name}; to ${goal} on all replicas, stop each node that names it, and run: kommander wal skip DIR --entry ${name}`;
+}
+
+/**
+ * The entries as every replica takes them. A command of a session or ticket keeps its place under
+ * the type `_skipped`, a step that fires timers leaves the skipped ones out, and any other skipped
+ * entry is empty.
+ *
+ * @param skips those of this partition
+ */
+export function withoutSkipped(
+  skips: readonly NamedEntry[] | undefined,
+  gaps: Gaps,
+  entries: readonly Entry[],
+): readonly Entry[] {
+  const firstIndex = originalIndex(gaps, entries[0]?.index ?? 0);
+  const ahead = skips?.filter(({ index }) => index >= firstIndex) ?? [];
+  const terms = new Set(ahead.map(({ term }) => term));
+  if (terms.size === 0) return entries;
+  return entries.map((entry) =>
+    terms.has(entry.term) ? decided(ahead, originalIndex(gaps, entry.index), entry) : entry,
+  );
+}
+
+function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): Entry {
+  const at = (wanted: LogIndex): NamedEntry[] =>
+    skips.filter((skip) => skip.index === wanted && skip.term === entry.term);
+  const content = ledgerEntryIn(entry);
+  if (content !== undefined) {
+    // The last command has the index of the entry.
+    const marks = effectsOf(content).map(
+      (_, place, all) => at(index + place + 1 - all.length).length > 0,
+    );
+    return withoutCommands(entry, content, marks);
+  }
+  const own = at(index);
+  if (own.length === 0) return entry;
+  const timers = own.flatMap(({ timer }) => timer ?? []).slice(0, timersSkippedMax);
+  if (timers.length === 0) return withPayload(entry, undefined);
+  const step = encode(serviceStepCodec, { kind: 'fireExcept', timers });
+  return withPayload(entry, new OutgoingPayload(utf8Bytes(systemTypes.service), step));
+}
+
+function withoutCommands(entry: Entry, content: LedgerEntry, marks: readonly boolean[]): Entry {
+  if (!('commands' in content) || !marks.includes(true)) return entry;
+  const skipped = { type: systemTypes.skipped, data: new Uint8Array(0) };
+  const commands = content.commands.map((command, place) => (marks[place] ? skipped : command));
+  return withPayload(entry, ledgerPayload({ ...content, commands }));
+}
+
+function withPayload(entry: Entry, payload: OutgoingPayload | undefined): Entry {
+  if (payload !== undefined) payload.timestamp = payloadTimestamp(entry);
+  const bytes = payload === undefined ? new Uint8Array(0) : encodePayload(payload);
+  return new LogEntry(entry.index, entry.term, entry.kind, bytes, 0, bytes.byteLength);
+}

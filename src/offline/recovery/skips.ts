@@ -1,0 +1,31 @@
+// A recovery reads the log of a survivor as that node has applied it, without the entries that it
+// skips. The new cluster then needs no decision of its own.
+
+import { gapsOf } from '../../node/shared/formats/gaps.ts';
+import { decodeGenesis } from '../../node/shared/formats/genesis-record.ts';
+import { metaKeys } from '../../node/shared/formats/meta.ts';
+import { storedSkips, withoutSkipped } from '../../node/shared/formats/skips.ts';
+import type { StoreItem } from '../../ports/store-items.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+
+type Items = (only?: PartitionId) => AsyncIterable<StoreItem>;
+
+/** @throws WAL_CORRUPT */
+export async function decidedItems(items: Items): Promise<Items> {
+  const meta = new Map<string, Uint8Array>();
+  for await (const item of items(0))
+    if (item.kind === 'metadata') meta.set(item.name, new Uint8Array(item.value));
+  const skips = Map.groupBy(storedSkips(meta).skips, ({ partitionId }) => partitionId);
+  const genesis = meta.get(metaKeys.genesis);
+  if (skips.size === 0 || genesis === undefined) return items;
+  const { gaps } = decodeGenesis(genesis);
+  return async function* (only) {
+    for await (const item of items(only)) {
+      if (item.kind !== 'run') yield item;
+      else {
+        const { partitionId: id, entries } = item;
+        yield { ...item, entries: withoutSkipped(skips.get(id), gapsOf(gaps, id), entries) };
+      }
+    }
+  };
+}

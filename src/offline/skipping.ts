@@ -1,0 +1,94 @@
+// Stores an operator's decision to skip an entry in the store of a stopped node. Only an entry at
+// which that node has stopped can be skipped there. Its next start takes the decision, and tells
+// the other replicas.
+
+import { join } from 'node:path';
+import { encode } from '../base/codec.ts';
+import { invalidOption, KommanderError } from '../base/errors.ts';
+import { readNotes } from '../node/shared/apply-notes.ts';
+import { checkRestored, metaKeys } from '../node/shared/formats/meta.ts';
+import {
+  entryName,
+  type Stop,
+  skipsMax,
+  stopsCodec,
+  stopText,
+  storedSkips,
+} from '../node/shared/formats/skips.ts';
+import type { Wal, WalContents } from '../ports/wal.ts';
+
+/**
+ * Makes a stopped node skip the entry that it has named, or give up that split. This is what
+ * `kommander wal skip` does, for any log store. It may be repeated.
+ *
+ * @param options `wal` is the node's store, which must be closed. `entry` is the name, such as
+ *   `1:42:3`. `evidenceDirectory` is the node's, in which a process that was killed has left a note
+ * @returns what the entry is, in words
+ * @throws INVALID_OPTION the node has not stopped at this entry; nothing was changed
+ * @throws WAL_LOCKED the node runs; other errors of the store
+ */
+export async function skipEntry(options: {
+  readonly wal: Wal;
+  readonly entry: string;
+  readonly evidenceDirectory?: string;
+}): Promise<string> {
+  const { wal, entry, evidenceDirectory } = options ?? {};
+  if (typeof wal?.open !== 'function') throw invalidOption('wal', "must be the node's log store");
+  if (typeof entry !== 'string' || !/^\d{1,16}(?::\d{1,16}){2,3}$/.test(entry))
+    throw invalidOption('entry', 'must be the name that the node has given, such as 1:42:3');
+  const contents = await wal.open();
+  try {
+    checkRestored(contents.meta);
+    const { skips } = storedSkips(contents.meta);
+    const known = skips.find((skip) => entryName(skip) === entry);
+    if (known !== undefined) return known.what;
+    if (skips.length >= skipsMax) throw refusal(entry, `it has ${skipsMax} skips, the maximum`);
+    const stops = stopsIn(contents.meta, evidenceDirectory);
+    const stop = chosenStop(contents, stops, entry);
+    const wanted = [{ ...stop, isSkipWanted: true }, ...stops.filter((each) => each !== stop)];
+    const meta = new Map([[metaKeys.stops, encode(stopsCodec, wanted.slice(0, skipsMax))]]);
+    await wal.write({ writes: [], meta, sync: true });
+    return stop.what;
+  } finally {
+    await wal.close();
+  }
+}
+
+/** Where a data directory has the notes of its node. */
+export function evidenceIn(path: string): string {
+  return join(path, 'evidence');
+}
+
+/** The last stop of each partition. @throws WAL_CORRUPT */
+export function stopsIn(
+  meta: ReadonlyMap<string, Uint8Array>,
+  evidenceDirectory: string | undefined,
+): Stop[] {
+  const stops = new Map(storedSkips(meta).stops.map((stop) => [stop.partitionId, stop]));
+  for (const note of readNotes(evidenceDirectory))
+    if (stops.get(note.partitionId)?.isSkipWanted !== true) stops.set(note.partitionId, note);
+  return [...stops.values()];
+}
+
+function chosenStop({ partitions }: WalContents, stops: readonly Stop[], entry: string): Stop {
+  const stop = stops.find((each) => each.fromIndex === undefined && entryName(each) === entry);
+  if (stop === undefined) {
+    const [other] = stops.filter((each) => entry.startsWith(`${each.partitionId}:`)).concat(stops);
+    throw refusal(
+      entry,
+      other === undefined
+        ? 'it has not stopped at any entry. Start it: it learns a skip from the other nodes, or else names the entry'
+        : `it has stopped in ${stopText(other)}`,
+    );
+  }
+  const target = partitions.find(({ partitionId }) => partitionId === stop.split?.targetId);
+  if (target === undefined || target.lastIndex === 0) return stop;
+  throw refusal(entry, `partition ${target.partitionId} has its state, and may have taken writes`);
+}
+
+function refusal(entry: string, reason: string): KommanderError {
+  return new KommanderError(`this node cannot skip entry ${entry}, because ${reason}`, {
+    code: 'INVALID_OPTION',
+    details: { option: 'entry', value: entry },
+  });
+}

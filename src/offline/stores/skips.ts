@@ -1,0 +1,42 @@
+// The stops and skips of the store in a directory, for `kommander wal skip`.
+
+import { entryName, stopText, storedSkips } from '../../node/shared/formats/skips.ts';
+import { evidenceIn, skipEntry, stopsIn } from '../skipping.ts';
+import { withClosedStore } from './engines.ts';
+
+export interface ListedEntry {
+  /** Undefined while the node knows only the batch. */
+  readonly entry: string | undefined;
+  readonly isSkipped: boolean;
+  readonly text: string;
+}
+
+/** @throws as `withClosedStore` */
+export function listSkips(path: string): Promise<ListedEntry[]> {
+  return withClosedStore(path, async (store) => {
+    const meta = new Map<string, Uint8Array>();
+    for await (const item of store.items(0))
+      if (item.kind === 'metadata') meta.set(item.name, new Uint8Array(item.value));
+    const stops = stopsIn(meta, evidenceIn(path));
+    const skips = [...storedSkips(meta).skips, ...stops.filter((stop) => stop.isSkipWanted)];
+    return [
+      ...skips.map((skip) => {
+        const entry = entryName(skip);
+        return { entry, isSkipped: true, text: `skips ${skip.what}, entry ${entry}` };
+      }),
+      ...stops
+        .filter((stop) => !stop.isSkipWanted)
+        .map((stop) => ({
+          entry: stop.fromIndex === undefined ? entryName(stop) : undefined,
+          isSkipped: false,
+          text: `has stopped in ${stopText(stop)}`,
+        })),
+    ];
+  });
+}
+
+/** As `skipEntry`. It never creates a store. */
+export async function skipInStore(path: string, entry: string): Promise<string> {
+  const engine = await withClosedStore(path, async (store) => store.engine);
+  return await skipEntry({ wal: engine.wal(path), entry, evidenceDirectory: evidenceIn(path) });
+}
