@@ -209,7 +209,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   APPLY_FAILED: entry(
     false,
     true,
-    'The state machine threw in `apply`, `snapshot`, `restore` or `appliedIndex`, or its store was lost; the replica stopped. Correct the state machine, then restart.',
+    'The state machine threw in `apply`, `snapshot`, `restore` or `appliedIndex`, or its store was lost; the replica stopped. Correct the state machine, then restart; or skip the entry that `details.entry` names.',
   ),
   DISK_FULL: entry(
     true,
@@ -375,6 +375,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     true,
     '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why, and `cause` has the code and data of what was thrown. With `details.bug` it is a mistake in the program, and no refusal. The command is in the log, and what it changed until then stays.',
+  ),
+  COMMAND_SKIPPED: entry(
+    false,
+    false,
+    'The command stopped the replicas, and an operator has skipped it. It had no effect, but the other commands of its batch had. Do not send it again unchanged.',
   ),
   COMMAND_REFUSED: entry(
     false,

@@ -13,9 +13,11 @@ import {
   drainWriter,
   dropQueuedRequests,
   endSnapshots,
+  enqueueCommit,
   failCallers,
   handLeadershipOver,
   isApplierBusy,
+  partitionOf,
   until,
 } from './replica/index.ts';
 import { leaveProviders, sendAllGathered } from './services/index.ts';
@@ -79,6 +81,14 @@ async function close(host: Host): Promise<void> {
   enterState(host.node, 'closed');
   dropQueuedRequests(host.replicas);
   await closeAdapters(host);
+}
+
+/** Lets the operator's tool find the entry at which a start has failed. */
+export async function storeStops(host: Host): Promise<void> {
+  const { replicas } = host;
+  if (replicas.skips.stops.size === 0) return;
+  host.node.isDrained = true;
+  await within(host, enqueueCommit(replicas, partitionOf(replicas, 0)));
 }
 
 /** Closes discovery, transport and store, even if one of them fails. @throws the first error */

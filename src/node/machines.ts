@@ -10,7 +10,7 @@ import { instanceOf } from '../typed/machine.ts';
 import { systemMachine } from './control/index.ts';
 import type { Host } from './host.ts';
 import { isTemporary } from './own-stores.ts';
-import { checkCopyFits, missingMethods, spaceHere } from './replica/index.ts';
+import { checkCopyFits, MachineWatch, missingMethods, spaceHere } from './replica/index.ts';
 import { noteBug } from './services/index.ts';
 import type { NodeSettings } from './shared/index.ts';
 import { factoryOf, nameOfMachine } from './shared/index.ts';
@@ -94,6 +94,7 @@ export function applicationMachine(
     checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
+  if (typed !== undefined) typed.watch = new MachineWatch(settings);
   if (machine !== undefined && typed?.store !== undefined) {
     Object.assign(typed, { home: settings.storeHome, partitionId });
     if (isTemporary(settings.storeHome)) Reflect.deleteProperty(machine, 'appliedIndex');

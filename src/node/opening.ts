@@ -2,11 +2,12 @@
 // a cluster. It opens the partitions, applies the entries that were already committed, and then
 // connects to its peers.
 
-import { invalidOption } from '../base/errors.ts';
+import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
 import { buildHost, randomOf } from './building.ts';
 import { nodeCalls } from './calls.ts';
+import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf } from './control/index.ts';
 import type { Host } from './host.ts';
 import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
@@ -89,6 +90,7 @@ export async function openHost(
     else reportJoined(host);
     return host;
   } catch (error) {
+    if (built !== undefined && isKommanderError(error, 'APPLY_FAILED')) await storeStops(built);
     // Turns and frames in progress check the state and stop.
     if (built !== undefined) enterState(built.node, 'closed');
     await closeAll([...opened]);

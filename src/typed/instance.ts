@@ -2,9 +2,11 @@
 
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
+import type { CommittedEntry } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from './commands/recent-outcomes.ts';
+import type { CommandEntry } from './definition.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
 export interface ApplyBug {
@@ -28,10 +30,29 @@ export interface Instance<State> {
   checkHeap?: (imminentBytes: number) => void;
   /** Lets the node log and count each bug. */
   onBug?: (bug: ApplyBug) => void;
+  /** Lets the node name the command in which the machine fails or hangs. */
+  watch?: CommandWatch;
   /** Set by a store that keeps the state in files. The node then sets the next two. */
   store?: OwnStore;
   home?: StoreHome;
   partitionId?: PartitionId;
+}
+
+/** A timer whose command runs. */
+export interface RunningTimer {
+  readonly key: string;
+  readonly id: string;
+  /** Which of the timers of its entry, from 0. */
+  readonly ordinal: number;
+}
+
+export interface CommandWatch {
+  /** Runs one call of `apply`. */
+  batch<Result>(entries: readonly CommittedEntry[], apply: () => Result): Result;
+  /** The application's code is about to run. A command of `apply` has no name. */
+  enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void;
+  /** The entry has its outcome. */
+  leave(): void;
 }
 
 /** A store with files, which its node closes. */

@@ -4,7 +4,7 @@
 
 import { correctedBeforeMs, stampMsFor } from '../base/log-time.ts';
 import type { Agenda, JournalStage } from '../ports/service-steps.ts';
-import type { ProposalInput, StateMachine } from '../ports/state-machine.ts';
+import type { CommittedEntry, ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import { outcomeCodec } from './commands/outcome.ts';
 import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
 import { checkClientNumbers } from './data/json-codec.ts';
@@ -120,18 +120,20 @@ function stateMachineOf(
   const store: ServiceStore =
     storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
   const replica: Replica = { versions, store, instance, failedTimers: {} };
+  const apply = (entries: readonly CommittedEntry[]): unknown[] | Promise<unknown[]> =>
+    store.applying(entries, (entry) => {
+      const outcome = applyEntry(replica, entry);
+      instance.watch?.leave();
+      noteOutcome(instance.outcomes, entry.index, outcome);
+      return outcome;
+    });
   return {
     ...store.methods,
     [instanceKey]: instance,
     get state() {
       return store.state;
     },
-    apply: (entries) =>
-      store.applying(entries, (entry) => {
-        const outcome = applyEntry(replica, entry);
-        noteOutcome(instance.outcomes, entry.index, outcome);
-        return outcome;
-      }),
+    apply: (entries) => instance.watch?.batch(entries, () => apply(entries)) ?? apply(entries),
     resultCodec: outcomeCodec(resultCodec ?? dataCodec),
     restore(data) {
       instance.outcomes = noOutcomes();

@@ -95,6 +95,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'consumers with attempts, and separate bounds for refusals',
     stored: { isUsed: ({ releases }) => releases.hasUpgradedJournal },
   },
+  skips: {
+    generation: 7,
+    title: 'skipped entries',
+    stored: { isUsed: ({ releases }) => releases.hasSkips },
+  },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

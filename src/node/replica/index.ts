@@ -119,6 +119,10 @@ export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
+export { addSkips, askForAgreement, givenUpSplits, takeWantedSkip } from './skips/decisions.ts';
+export { decidedEntries } from './skips/gate.ts';
+export { MachineWatch } from './skips/naming.ts';
+export { loadStops } from './skips/stops.ts';
 export {
   type CheckpointProgress,
   checkpointProgressOf,
@@ -157,6 +161,7 @@ export { checkpointProposal, LocalOrigin, Proposal, systemProposal } from './sta
 export { firstRangeState } from './state/ranges.ts';
 export { storedPromises } from './state/reads.ts';
 export {
+  enqueueCommit,
   isDiskFull,
   isMetaStored,
   partitionWrite,

@@ -14,6 +14,7 @@ import { shortageTopic } from './memory/measuring.ts';
 import { snapshotTopic } from './ranges/screening.ts';
 import { promiseTopic } from './reads/promises.ts';
 import { leaseIndexTopic } from './reads/reads.ts';
+import { skipsTopic } from './skips/decisions.ts';
 import type { Replicas } from './state/context.ts';
 
 export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
@@ -34,4 +35,5 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   progressTopic,
   versionsTopic,
   trialTopic,
+  skipsTopic,
 ];

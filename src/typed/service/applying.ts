@@ -135,7 +135,7 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
 function applyStep(replica: Replica, entry: CommittedEntry): undefined {
   const { store, versions } = replica;
   const step = decode(serviceStepCodec, entry.data);
-  if (step.kind !== 'fire') {
+  if (step.kind !== 'fire' && step.kind !== 'fireExcept') {
     const { header } = store;
     const isBegin = step.kind !== 'switch';
     if (step.version === 1 && versions.oldest.isPlain) throw otherKind('with');
@@ -155,7 +155,11 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
     if (timer === undefined || timer.dueMs > timeMs || blockerOf(store, version)) return;
     const { key, id } = timer;
     store.timers.delete(key, id);
-    runCommand(replica, { version, entry, ordinal, key, timeMs }, timer);
+    const occasion = { version, entry, ordinal, key, timeMs };
+    if (step.kind === 'fireExcept' && step.timers.includes(ordinal)) {
+      const data = encodeValue([timer.input, 'COMMAND_SKIPPED']);
+      addRecord(store, occasion, { key, kind: 'refusal', name: timer.command, data });
+    } else runCommand(replica, occasion, timer);
   }
 }
 
@@ -189,6 +193,8 @@ function runCommand(
   const { definition } = version;
   const context = new Context(occasion);
   const name = 'inputs' in cause ? cause.name : cause.command;
+  const timer = 'inputs' in cause ? undefined : { key, id: cause.id, ordinal: occasion.ordinal };
+  instance.watch?.enter(entry, name, timer);
   let step: Bug = 'apply';
   let outcome: unknown;
   try {

@@ -150,6 +150,9 @@ async function change(
       partitionId,
       'the merge was cancelled, because a node that it needs has failed or is leaving',
     );
+  const { entries, mergedIds } = control.cluster.map;
+  if (command.kind === 'split' && !entries.has(partitionId) && !mergedIds.includes(partitionId))
+    throw partitionRefused(command.partitionId, 'an operator has given up the split');
   const partitions = ids
     .flatMap((id) => control.cluster.map.entries.get(id) ?? [])
     .map((entry) => infoOf(control.cluster.map, entry));

@@ -1,7 +1,6 @@
 // Gives the application's entries to its state machine and its listeners, and collects the results.
 // One call of `apply` takes plain entries and the commands of sessions and tickets alike.
 
-import type { KommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -14,11 +13,12 @@ import {
   payloadDataStart,
   payloadTimestamp,
   payloadType,
+  skipped,
   systemTypes,
   visitCommands,
 } from '../../shared/index.ts';
 import { applyPlaceholders, applyToLedger } from '../ledger/replica.ts';
-import { machineFailed } from '../machine-failed.ts';
+import { applyFailed, applyNaming } from '../skips/naming.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteMachineAt } from '../units/queue.ts';
@@ -72,7 +72,7 @@ export function deliverWithLedger(
       parts.push(run);
     }
   }
-  return deliver(replicas, partition, committed, (results) => {
+  return deliverUnskipped(replicas, partition, committed, (results) => {
     const outcomes = new Array<unknown>(entries.length);
     for (const part of parts) {
       if ('throughIndex' in part) {
@@ -157,19 +157,28 @@ function deliver(
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
     done(checked);
   };
-  let outcome: ReturnType<NonNullable<Partition['machine']>['apply']>;
-  try {
-    // The state machine gets a copy of the list, because it may empty the list.
-    outcome = partition.machine?.apply([...entries]);
-  } catch (error) {
-    throw applyFailed(partition, entries, error);
-  }
-  if (!isThenable(outcome)) {
-    settle(outcome);
-    return undefined;
-  }
-  return Promise.resolve(outcome).then(settle, (error: unknown) => {
-    throw applyFailed(partition, entries, error);
+  const outcome = applyNaming(replicas, partition, entries);
+  if (isThenable(outcome)) return Promise.resolve(outcome).then(settle);
+  settle(outcome);
+  return undefined;
+}
+
+function isSkipped({ type }: CommittedEntry): boolean {
+  return type === systemTypes.skipped;
+}
+
+/** As `deliver`, for commands of which an operator may have skipped some. */
+function deliverUnskipped(
+  replicas: Replicas,
+  partition: Partition,
+  commands: readonly CommittedEntry[],
+  done: Done,
+): Promise<void> | undefined {
+  if (!commands.some(isSkipped)) return deliver(replicas, partition, commands, done);
+  const others = commands.filter((command) => !isSkipped(command));
+  return deliver(replicas, partition, others, (results) => {
+    let at = 0;
+    done(commands.map((command) => (isSkipped(command) ? skipped : results?.[at++])));
   });
 }
 
@@ -240,14 +249,4 @@ function emitEntries(replicas: Replicas, committed: readonly CommittedEntry[]): 
     if (entry.type === systemTypes.service) continue;
     replicas.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
   }
-}
-
-function applyFailed(
-  partition: Partition,
-  entries: readonly CommittedEntry[],
-  cause: unknown,
-): KommanderError {
-  const from = entries[0]?.index;
-  const to = entries.at(-1)?.index;
-  return machineFailed(partition, `failed on entries ${from} to ${to}`, cause, { from, to });
 }

@@ -8,6 +8,7 @@ import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
 import { screenAppend } from '../ranges/screening.ts';
 import { breaksPromise } from '../reads/promises.ts';
+import { passesGate } from '../skips/gate.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -38,6 +39,7 @@ export function receiveForPartition(
     endSnapshotReceive(partition);
     return;
   }
+  if (isForReplica && !passesGate(replicas, partition, from)) return;
   switch (item.kind) {
     case 'raft':
       receiveMessage(replicas, partition, from, item);

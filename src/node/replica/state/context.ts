@@ -19,6 +19,7 @@ import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import { newSkips, type Skips } from './skips.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
 import type { NodeQuiet } from './ticks/quiet.ts';
 import {
@@ -106,6 +107,7 @@ export interface Replicas extends Shared {
   readonly stall: Stall<Partition>;
   readonly crashReports: CrashReports;
   readonly stores: Stores;
+  readonly skips: Skips;
 }
 
 export function newReplicas(
@@ -134,6 +136,7 @@ export function newReplicas(
     massEvents: new Map(),
     stall: { sinceMs: undefined, reported: new Set(), offers: new Map() },
     crashReports: { count: 0 },
+    skips: newSkips(shared.settings.clock.wallMs()),
     stores: { troubled: new Set(), failStart: undefined },
   };
 }

@@ -12,6 +12,7 @@ import { backOff } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   damageOf,
+  decidedEntries,
   endSnapshotHold,
   firstRangeState,
   holdLog,
@@ -176,7 +177,12 @@ async function holdEntries(
         const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };
         const entries = await services.replicas.wal.read({ ...range, bytesMax: pieceBytesMax });
         end += entries.length;
-        yield { bytes: Buffer.concat([...encodeRuns(entries)]), end };
+        yield {
+          bytes: Buffer.concat([
+            ...encodeRuns(decidedEntries(services.replicas, partition, entries)),
+          ]),
+          end,
+        };
       }
     },
     free: () => hold.release(),

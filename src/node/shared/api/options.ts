@@ -122,7 +122,8 @@ export interface NodeOptions {
   readonly listeners?: NodeListeners;
   /**
    * The directory for the [crash reports](docs/reference/api.md#crash-reports) of replicas that
-   * stop on a broken rule. It is created when needed, and keeps the 16 newest reports.
+   * stop on a broken rule. It is created when needed, and keeps the 16 newest reports. A node
+   * also notes there in which entry it [hangs](docs/operate/troubleshooting.md#skip-an-entry).
    */
   readonly evidenceDirectory?: string;
   /**

@@ -37,6 +37,10 @@ export const metaKeys = {
   runtime: 'runtime',
   /** What belongs to the snapshots of the last orderly stop (`replays.ts`). */
   stopNotes: 'stop-notes',
+  /** The entries that an operator has decided to skip (`skips.ts`). */
+  skips: 'skips',
+  /** The entries at which replicas have stopped (`skips.ts`). */
+  stops: 'stops',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */

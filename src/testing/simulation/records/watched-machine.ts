@@ -80,6 +80,8 @@ export interface WatchOptions {
   readonly gives: (index: LogIndex) => void;
   /** Whether a model has changed the state on purpose. */
   readonly isAltered: () => boolean;
+  /** Whether no replica can apply the entry. Such an entry has no place in the sequence. */
+  readonly stopsAll?: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
   /** Called when the machine computes its digest. */
   readonly digests: () => void;
   /** Bytes by which snapshots are padded, so that they travel in several pieces. */
@@ -157,7 +159,9 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
         order.partitionId,
       );
     }
-    for (const entry of entries) place = noteApplied(order, place, entry, options.nextMoment());
+    for (const entry of entries)
+      if (!options.stopsAll?.(entry))
+        place = noteApplied(order, place, entry, options.nextMoment());
     const restoredCount = entries.filter(({ restored }) => restored).length;
     if (restoredCount > 0) options.entriesRestored(restoredCount);
     const outcome = (onDisk ?? inner).apply(entries);
