@@ -67,7 +67,8 @@ export function stopsIn(
   const stops = new Map(storedSkips(meta).stops.map((stop) => [stop.partitionId, stop]));
   for (const note of readNotes(evidenceDirectory))
     if (stops.get(note.partitionId)?.isSkipWanted !== true) stops.set(note.partitionId, note);
-  return [...stops.values()];
+  const skipped = new Set(storedSkips(meta).skips.map(entryName));
+  return [...stops.values()].filter((stop) => !skipped.has(entryName(stop)));
 }
 
 function chosenStop({ partitions }: WalContents, stops: readonly Stop[], entry: string): Stop {

@@ -7,9 +7,12 @@ import { encode } from '../../src/base/codec.ts';
 import { isKommanderError, type KommanderError } from '../../src/base/errors.ts';
 import { hashOfKey } from '../../src/cluster/hash-ranges.ts';
 import { type CommandContext, command, defineMachine, query, skipEntry } from '../../src/index.ts';
+import { applicationEntries, ledgerPayload } from '../../src/node/shared/formats/ledger-entries.ts';
 import { metaKeys } from '../../src/node/shared/formats/meta.ts';
-import { skipsCodec, skipsMax } from '../../src/node/shared/formats/skips.ts';
+import { encodePayload } from '../../src/node/shared/formats/payload.ts';
+import { skipsCodec, skipsMax, withoutSkipped } from '../../src/node/shared/formats/skips.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
+import { EntryKind, LogEntry } from '../../src/raft/types.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { backedUp, restored } from '../support/backups.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
@@ -301,4 +304,17 @@ test('a node keeps a bounded number of skips', async () => {
   await wal.close();
   assert.equal(await skipEntry({ wal, entry: '1:1:1' }), 'it');
   await assert.rejects(skipEntry({ wal, entry: '2:1:1' }), /1024 skips, the maximum/);
+});
+
+test('a command is skipped although the placeholder with its index was read earlier', () => {
+  const id = { session: 's', sequence: 1, stamp: 1, fingerprint: 0 };
+  const commands = ['one', 'bad', 'two'].map((type) => ({ type, data: text('') }));
+  const bytes = encodePayload(ledgerPayload({ kind: 'write', id, isBatch: true, commands }));
+  const entry = new LogEntry(9, 2, EntryKind.normal, bytes, 0, bytes.byteLength);
+  const left = (term: number): string[] =>
+    withoutSkipped([{ partitionId: 1, index: 8, term, what: '' }], [], [entry])
+      .flatMap((each) => applicationEntries(each))
+      .map(({ index, type }) => `${index} ${type}`);
+  assert.deepEqual(left(2), ['7 one', '9 two']);
+  assert.deepEqual(left(1), ['7 one', '8 bad', '9 two']);
 });

@@ -19,7 +19,7 @@ import {
 } from '../../shared/index.ts';
 import { isLeading, partitionOf } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
 import type { PartitionSkips } from '../state/skips.ts';
 import { enqueueCommit, storeMeta } from '../storage/queue.ts';
 import { forgetStop } from './stops.ts';
@@ -145,14 +145,17 @@ function hasRoom(replicas: Replicas, count: number): boolean {
 }
 
 function appliedIndex({ gaps, applying }: Partition): LogIndex {
-  return Math.max(originalIndex(gaps, applying.lastApplied), applying.machineIndex);
+  return originalIndex(gaps, applying.lastApplied);
 }
 
 function hasApplied(replicas: Replicas, partition: Partition, skip: NamedEntry): boolean {
   // The target of a split may have got its state from another node, and have taken writes.
   const target = skip.split && replicas.partitions.get(skip.split.targetId);
   if (target !== undefined && target.raft.log.lastIndex > 0) return true;
-  return !partition.ranging.applied.isEmptied && appliedIndex(partition) >= skip.index;
+  if (partition.ranging.applied.isEmptied) return false;
+  // A command may have the index of a placeholder, which is applied before it.
+  const { machineIndex } = partition.applying;
+  return Math.max(machineIndex, skip.split ? appliedIndex(partition) : 0) >= skip.index;
 }
 
 /** Whether the entry, or a state that has it, may be on its way to the machine or in its store. */
@@ -164,7 +167,9 @@ function mayBeApplying(replicas: Replicas, partition: Partition, skip: NamedEntr
   if (stopped !== undefined)
     return (replicas.skips.stops.get(partition.id)?.index ?? Infinity) > skip.index;
   if (applying.stage === 'openingStore' || snapshots.receive !== undefined) return true;
-  return !ranging.applied.isEmptied && originalIndex(gaps, raft.log.commitIndex) >= skip.index;
+  const { commitIndex } = raft.log;
+  if (ranging.applied.isEmptied || originalIndex(gaps, commitIndex) < skip.index) return false;
+  return applying.lastApplied < commitIndex || isUnusable(partition);
 }
 
 /** @param how what the replica here has done, unlike the peer's */

@@ -7,7 +7,6 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import {
   entryName,
   metaKeys,
-  originalIndex,
   readNotes,
   removeNote,
   type Stop,
@@ -54,10 +53,9 @@ export function stoppedAt(
 }
 
 /** Called when the replica has applied further entries. */
-export function forgetPassedStop(replicas: Replicas, { id, gaps, applying }: Partition): void {
+export function forgetPassedStop(replicas: Replicas, { id, applying }: Partition): void {
   const stop = replicas.skips.stops.get(id);
-  if (stop !== undefined && stop.index <= originalIndex(gaps, applying.lastApplied))
-    forgetStop(replicas, id);
+  if (stop !== undefined && stop.index <= applying.machineIndex) forgetStop(replicas, id);
 }
 
 export function forgetStop(replicas: Replicas, partitionId: PartitionId): void {

@@ -19,7 +19,13 @@ import { serviceStepCodec, timersSkippedMax } from '../../../ports/service-steps
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, LogEntry, type LogIndex, type Term } from '../../../raft/types.ts';
 import { type Gaps, originalIndex } from './gaps.ts';
-import { effectsOf, type LedgerEntry, ledgerEntryIn, ledgerPayload } from './ledger-entries.ts';
+import {
+  commandsMax,
+  effectsOf,
+  type LedgerEntry,
+  ledgerEntryIn,
+  ledgerPayload,
+} from './ledger-entries.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 import { encodePayload, OutgoingPayload, payloadTimestamp } from './payload.ts';
 import { systemTypes } from './system-types.ts';
@@ -107,7 +113,8 @@ export function withoutSkipped(
   entries: readonly Entry[],
 ): readonly Entry[] {
   const firstIndex = originalIndex(gaps, entries[0]?.index ?? 0);
-  const ahead = skips?.filter(({ index }) => index >= firstIndex) ?? [];
+  // The index of a command may be that of a placeholder before these entries.
+  const ahead = skips?.filter(({ index }) => index > firstIndex - commandsMax) ?? [];
   const terms = new Set(ahead.map(({ term }) => term));
   if (terms.size === 0) return entries;
   return entries.map((entry) =>
