@@ -261,7 +261,9 @@ function abandon(
   const { fromHash } = must(source.range, 'the source of a split keeps a range');
   const whole = { ...source, rangeVersion, range: { fromHash, endHash: change.range.endHash } };
   const kept = [...map.entries.values()].filter((each) => each.partitionId !== change.targetId);
-  return { ...withoutChange(map, change), ...indexed([...kept, whole]) };
+  // Callers that wait for the target must go back to the source, as after a merge.
+  const mergedIds = [...map.mergedIds, change.targetId].slice(-mapLimits.mergedIdsMax);
+  return { ...withoutChange(map, change), ...indexed([...kept, whole]), mergedIds };
 }
 
 /** The entries of source and target once the range of `change` has its new owner. */

@@ -55,7 +55,7 @@ export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly vers
 /** All timers that one entry fires. */
 export const timersSkippedMax = 256;
 
-/** No leader appends `fireExcept`: it is what a `fire` becomes when some of its timers are skipped. */
+/** No leader appends `fireExcept`: a `fire` becomes one when some of its timers are skipped. */
 export type AppliedStep =
   | LeaderStep
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };

@@ -21,6 +21,7 @@ export const decoders: readonly Decoder[] = [
 
 /** Exported functions called `decode…`, `read…` or `parse…` that no entry covers, and why. */
 export const notFuzzed: Readonly<Record<string, string>> = {
+  'node/shared/apply-notes.ts#readNotes': 'reads files with the codec of `stops`',
   'base/bytes.ts#readUint53': 'its callers check that the bytes are there, and are fuzzed',
   'base/bytes.ts#readUint32': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',

@@ -62,7 +62,10 @@ function skip(cluster: NodeCluster, nodeId: string, entry: string): Promise<stri
 }
 
 /** Each node names the entry when it gets there, unless a peer has told it of the skip before. */
-async function skipEverywhere(cluster: NodeCluster): Promise<void> {
+async function skipEverywhere(
+  cluster: NodeCluster,
+  onOpen?: (nodeId: string) => void,
+): Promise<void> {
   const done = new Set<string>();
   for (let round = 0; round < 5; round++) {
     await cluster.run(300);
@@ -70,6 +73,7 @@ async function skipEverywhere(cluster: NodeCluster): Promise<void> {
       if (done.has(nodeId) || stopOf(cluster, nodeId) === undefined) continue;
       await skip(cluster, nodeId, await named(cluster, nodeId));
       await cluster.open(nodeId);
+      onOpen?.(nodeId);
       done.add(nodeId);
     }
   }
@@ -261,7 +265,11 @@ for (const half of ['first', 'second']) {
       'a key',
     );
     cluster.node('a').splitPartition(1).catch(ignore);
-    await skipEverywhere(cluster);
+    const waiting: Promise<unknown>[] = [];
+    await skipEverywhere(cluster, (nodeId) => {
+      for (const key of keys) waiting.push(on(nodeId).set(key), on(nodeId).has(key));
+    });
+    await cluster.drive(Promise.all(waiting));
     await cluster.until(() => cluster.node('a').partitionMap().changes.length === 0, 'given up');
     assert.deepEqual(cluster.node('a').partitionMap().partitions, before);
     for (const nodeId of cluster.nodeIds) {

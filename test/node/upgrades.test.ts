@@ -88,6 +88,7 @@ test('the status names the generation of each node, and who holds each feature b
       'hosts bcde',
       'services bcde',
       'journals bcde',
+      'skips bcde',
     ],
   );
 });
@@ -166,6 +167,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'gaps c:hold',
     'services c:hold',
     'journals c:hold',
+    'skips c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 

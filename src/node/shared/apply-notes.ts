@@ -1,6 +1,6 @@
 // A process that hangs in a state machine cannot say where, so it says so beforehand: while it
-// applies entries from before its start, a file in `evidenceDirectory` names them. Later entries are
-// not noted, so the usual path writes nothing. A note need only outlast its process, and is not
+// applies entries from before its start, a file in `evidenceDirectory` names them. Later entries
+// are not noted, so the usual path writes nothing. A note need only outlast its process, and is not
 // synced. It is an aid, so a file system that refuses it stops nothing.
 
 import {

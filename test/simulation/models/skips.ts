@@ -1,5 +1,5 @@
-// A service with a command that stops every replica, until the operator skips it. The command shares
-// its entry with others, which must take effect.
+// A service with a command that stops every replica, until the operator skips it. The command
+// shares its entry with others, which must take effect.
 
 import { command, defineMachine } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';

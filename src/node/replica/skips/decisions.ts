@@ -1,6 +1,6 @@
-// Takes the decision to skip an entry: from the operator at a start, or from a peer. A replica takes
-// it only while its state lacks the entry. If one replica has applied what another skips, the one
-// that has a majority of the voters against it stops.
+// Takes the decision to skip an entry: from the operator at a start, or from a peer. A replica
+// takes it only while its state lacks the entry. If one replica has applied what another skips, the
+// one that has a majority of the voters against it stops.
 
 import { choice, encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';

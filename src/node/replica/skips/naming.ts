@@ -22,7 +22,7 @@ type Results = ReturnType<StateMachine['apply']>;
 /** Characters of a name, id or key in a message. */
 const shownLengthMax = 100;
 
-/** Runs in the thread of a typed machine, and tells the node's thread by the error that it throws. */
+/** Runs in the thread of a typed machine, and tells the node by the error that it throws. */
 export class MachineWatch implements CommandWatch {
   readonly #directory: string | undefined;
   readonly #startMs: number;

@@ -48,7 +48,7 @@ export interface NamedEntry {
 
 /** Where a replica has failed, or where its process has ended. */
 export interface Stop extends NamedEntry {
-  /** Present if the machine had a batch from here to `index`, of which any entry may be at fault. */
+  /** Present if any entry of a batch from here to `index` may be at fault. */
   readonly fromIndex?: LogIndex | undefined;
   /** Set by the operator. The next start makes a skip of it, unless the replica has the entry. */
   readonly isSkipWanted: boolean;

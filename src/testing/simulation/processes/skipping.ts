@@ -1,6 +1,6 @@
-// The operator of a service with an entry that stops all replicas. The operator skips the entry that
-// a node has named, or only restarts that node, which may then learn the skip from its peers. The
-// tool runs on the node's disk, so a crash or a failed write can strike it too.
+// The operator of a service with an entry that stops all replicas. The operator skips the entry
+// that a node has named, or only restarts that node, which may then learn the skip from its peers.
+// The tool runs on the node's disk, so a crash or a failed write can strike it too.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { skipEntry } from '../../../offline/skipping.ts';
