@@ -4,6 +4,7 @@
 
 import type { SeededBug } from './bug.ts';
 import { modelBugs } from './model-bugs.ts';
+import { skipBugs } from './skip-bugs.ts';
 
 export const seededBugs: readonly SeededBug[] = [
   // Elections
@@ -573,4 +574,5 @@ export const seededBugs: readonly SeededBug[] = [
   },
 
   ...modelBugs,
+  ...skipBugs,
 ];

@@ -3,24 +3,6 @@
 import type { SeededBug } from './bug.ts';
 
 export const modelBugs: readonly SeededBug[] = [
-  // Skipped entries
-  {
-    id: 'skip-not-stored',
-    says: 'A node forgets at a restart that it skips an entry.',
-    profile: 'quick',
-    model: 'skips',
-    seed: 1,
-    places: [{ function: 'decide', beside: 'takeWantedSkip', change: { without: 'storeMeta' } }],
-  },
-  {
-    id: 'skip-takes-whole-entry',
-    says: 'A skip drops the other commands of the same entry too.',
-    profile: 'quick',
-    model: 'skips',
-    seed: 1,
-    places: [{ function: 'withoutCommands', change: { condition: 'always', at: 2 } }],
-  },
-
   // Sessions
   {
     id: 'session-not-claimed',

@@ -150,8 +150,8 @@ async function change(
       partitionId,
       'the merge was cancelled, because a node that it needs has failed or is leaving',
     );
-  const { entries, mergedIds } = control.cluster.map;
-  if (command.kind === 'split' && !entries.has(partitionId) && !mergedIds.includes(partitionId))
+  const first = control.cluster.map.entries.get(ids[0] ?? 0);
+  if (command.kind === 'split' && first !== undefined && first.rangeVersion < committed.version)
     throw partitionRefused(command.partitionId, 'an operator has given up the split');
   const partitions = ids
     .flatMap((id) => control.cluster.map.entries.get(id) ?? [])
