@@ -4,6 +4,7 @@
 import { assert, must } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import { changeAt } from '../../../cluster/partition-map.ts';
 import type { RetryPolicy } from '../../peers/index.ts';
 import { checkUpgraded, mayBecomeAvailable, peerHas, retry } from '../../peers/index.ts';
 import type { Attempt, Outcome, Partition, Receipt } from '../../replica/index.ts';
@@ -182,15 +183,17 @@ export class Submission implements RetryPolicy {
 }
 
 /**
- * The versions of a hash only grow, whichever partition owns it.
+ * The versions of a hash only grow, whichever partition owns it, unless a split is given up.
  * @throws PARTITION_MOVED this node's map is older than the caller's
  */
 function hasOutlivedRange({ replicas }: Services, routing: Routing, { id }: Partition): boolean {
   const { to, rangeVersion, isPinned } = routing;
   if (isPinned !== true || to.hash === undefined) return false;
   const present = routedVersion(replicas, id);
-  if (present < rangeVersion) throw partitionMoved(id);
-  return present > rangeVersion;
+  const { map } = replicas.cluster;
+  const isKnown = map.version >= rangeVersion && changeAt(map, rangeVersion) === undefined;
+  if (present < rangeVersion && !isKnown) throw partitionMoved(id);
+  return present !== rangeVersion;
 }
 
 /** A write with an idempotency key may have taken effect through another call. */
