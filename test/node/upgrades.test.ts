@@ -183,6 +183,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'gaps c:hold',
     'services c:hold',
     'journals c:hold',
+    'skips c:hold',
   ]);
 });
 

@@ -207,25 +207,22 @@ async function appliedEntries(
   partition: Partition,
   fromIndex: LogIndex,
 ): Promise<readonly Entry[]> {
-  return decidedEntries(replicas, partition, await loggedEntries(replicas, partition, fromIndex));
-}
-
-async function loggedEntries(
-  replicas: Replicas,
-  { id: partitionId, raft: { log }, applying }: Partition,
-  fromIndex: LogIndex,
-): Promise<readonly Entry[]> {
+  const { id: partitionId, applying } = partition;
+  const { log } = partition.raft;
   const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
   const pageEnd = Math.min(applying.lastApplied + 1, fromIndex + pageEntriesMax);
   const isGone = (): boolean =>
     fromIndex <= log.compactedIndex || withLog(replicas, partitionId) === undefined;
   if (fromIndex >= pageEnd || isGone()) return [];
   const { tail, tailFirstIndex } = log;
-  if (fromIndex >= tailFirstIndex)
-    return within(tail.slice(fromIndex - tailFirstIndex, pageEnd - tailFirstIndex), bytesMax);
+  if (fromIndex >= tailFirstIndex) {
+    const entries = tail.slice(fromIndex - tailFirstIndex, pageEnd - tailFirstIndex);
+    return decidedEntries(replicas, partition, within(entries, bytesMax));
+  }
   try {
     const endIndex = Math.min(pageEnd, tailFirstIndex);
-    return await replicas.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+    const entries = await replicas.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+    return decidedEntries(replicas, partition, entries);
   } catch (error) {
     if (isGone()) return [];
     throw error;
