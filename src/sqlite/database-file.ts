@@ -226,7 +226,7 @@ export class DatabaseFile implements OwnStore {
   }
 
   #use(database: open.OpenDatabase, upkeep: Upkeep): Opened {
-    const tables = watchedTables(database.own, (error) => this.noted(database.connection, error));
+    const tables = watchedTables(database, (error) => this.noted(database.connection, error));
     this.#database = { ...database, tables, upkeep };
     return this.#database;
   }

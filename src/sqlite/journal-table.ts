@@ -42,6 +42,11 @@ export class SqliteJournal implements JournalTable {
   recount(): void {
     const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
     this.#summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;
+    this.forgetTally();
+  }
+
+  /** Called after a rollback too. */
+  forgetTally(): void {
     this.#tally = undefined;
   }
 

@@ -98,6 +98,7 @@ export class OwnTables {
     const known = new Map(stored.sums);
     this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums });
+    this.journal.forgetTally();
     this.#first = undefined;
   }
 

@@ -1,7 +1,9 @@
-// The node reads timers and journal outside of commands too. Damage that such a read meets must end
-// the use of the database, as if a query had met it.
+// The timers and the journal, as the code of services gets them. The node reads them outside of
+// commands too, and damage that such a read meets must end the use of the database, as if a query
+// had met it. The error of a write ends it in any case, so that it never becomes a result.
 
 import type { JournalTable, TimerTable } from '../typed/service/store.ts';
+import type { OpenDatabase } from './open-database.ts';
 
 export interface Tables {
   readonly timers: TimerTable;
@@ -10,37 +12,49 @@ export interface Tables {
 
 /** @param noted takes the error of a read, and returns what is thrown */
 export function watchedTables(
-  { timers, journal }: Tables,
+  { connection, own: { timers, journal } }: OpenDatabase,
   noted: (error: unknown) => unknown,
 ): Tables {
-  const watched = <Result>(read: () => Result): Result => {
+  function reading<Result>(read: () => Result): Result {
     try {
       return read();
     } catch (error) {
       throw noted(error);
     }
-  };
-  const after: JournalTable['after'] = function* (...given) {
+  }
+  function* iterating<Item>(items: Iterable<Item>): Iterable<Item> {
     try {
-      yield* journal.after(...given);
+      yield* items;
     } catch (error) {
       throw noted(error);
     }
-  };
+  }
+  function writing(write: () => void): void {
+    try {
+      write();
+    } catch (error) {
+      throw connection.fail(error);
+    }
+  }
   return {
-    timers: { ...timers, first: () => watched(() => timers.first()) },
+    timers: {
+      set: (timer) => writing(() => timers.set(timer)),
+      delete: (key, id) => writing(() => timers.delete(key, id)),
+      first: () => reading(timers.first),
+      all: () => iterating(timers.all()),
+    },
     journal: {
       get byteCount() {
         return journal.byteCount;
       },
       get tally() {
-        return watched(() => journal.tally);
+        return reading(() => journal.tally);
       },
-      after,
-      eventBytes: (...given) => watched(() => journal.eventBytes(...given)),
-      append: (record) => journal.append(record),
-      dropThrough: (...given) => journal.dropThrough(...given),
-      delete: (record) => journal.delete(record),
+      append: (record) => writing(() => journal.append(record)),
+      after: (position, kind) => iterating(journal.after(position, kind)),
+      eventBytes: (after, through) => reading(() => journal.eventBytes(after, through)),
+      dropThrough: (position, kind) => writing(() => journal.dropThrough(position, kind)),
+      delete: (record) => writing(() => journal.delete(record)),
     },
   };
 }

@@ -9,17 +9,22 @@ import process from 'node:process';
 import { after, test } from 'node:test';
 import { drizzle } from 'drizzle-orm/durable-sqlite';
 import { sqliteTable, text } from 'drizzle-orm/sqlite-core';
+import { encode } from '../../src/base/codec.ts';
 import { command, defineMachine, type KeyRange } from '../../src/index.ts';
+import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
 import {
   type Database,
   drizzleClient,
   type SqliteOptions,
   sqlite,
 } from '../../src/sqlite/index.ts';
+import { SqliteJournal } from '../../src/sqlite/journal-table.ts';
 import { resultLimits } from '../../src/sqlite/own-tables.ts';
 import { columnCountMax } from '../../src/sqlite/schema.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { resultOf } from '../../src/typed/commands/outcome.ts';
+import { instanceOf } from '../../src/typed/machine.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
@@ -110,6 +115,56 @@ test('a ranked search in such an index fails only its command, whatever the batc
   assert.deepEqual([outcomes[3], await replica.read(counting('notes'))], [2, 3]);
   for (const entry of entries) await other.machine.apply([entry]);
   assert.equal(await other.digest(), await replica.digest());
+});
+
+test('a batch that is applied again for a ranked search keeps the same events', async () => {
+  const emit = command({}, (_db: Database, text: string, context) => context.emit('noted', text));
+  const machine = defineMachine({
+    initial: searchable.definition.initial,
+    journal: { keptBytes: 0, bytesMax: 1_024 },
+    ...anything,
+    commands: { ...anything.commands, emit },
+  });
+  await using replica = sqliteReplica(machine);
+  await using other = sqliteReplica(machine);
+  const step = encode(serviceStepCodec, { kind: 'journal', version: 1 });
+  const emitting = machine.encode({ name: 'emit', input: 'x'.repeat(100) });
+  const entries = [
+    { type: serviceStepType, data: step },
+    running(`${learn(2, 'milk')}; ${forget(3, 'tea')}`),
+    ...[emitting, emitting, emitting, emitting, running(ranked), emitting, emitting],
+  ].map((each) =>
+    typeof each === 'function' ? replica.entry(each) : { ...replica.entry(() => {}), ...each },
+  );
+  for (const batch of [entries.slice(0, 1), entries.slice(1)]) await replica.machine.apply(batch);
+  for (const entry of entries) await other.machine.apply([entry]);
+  assert.equal(await replica.digest(), await other.digest());
+});
+
+test('a disk that refuses the event of an apply is no result, and the entry runs again', async (t) => {
+  const options = { schema: 'CREATE TABLE t (n)' };
+  const machine = defineMachine({
+    version: 2,
+    previous: machineOf(options),
+    initial: sqlite(options),
+    ...anything,
+    apply(db: Database, n: number, _entry, context) {
+      db.run('INSERT INTO t VALUES (?)', n);
+      context.emit('added', n);
+      return n;
+    },
+  });
+  await using replica = sqliteReplica(machine);
+  await replica.switchTo(2);
+  t.mock.method(SqliteJournal.prototype, 'append').mock.mockImplementationOnce(() => {
+    throw Object.assign(new Error('database or disk is full'), { errcode: 13 });
+  });
+  const home = instanceOf(replica.machine)?.home ?? {};
+  const clock = virtualClock();
+  Object.assign(home, { clock });
+  const applying = replica.machine.apply([{ ...replica.entry(() => {}), ...machine.encode(7) }]);
+  await clock.run(1_000);
+  assert.deepEqual([await applying, await replica.read(counting('t'))], [[7], 1]);
 });
 
 test('a full-text index that is damaged stops the replica', async () => {
