@@ -111,6 +111,14 @@ function zero(path: string, position: number): void {
   fs.closeSync(file);
 }
 
+/** Spoils the first page of a table or an index. */
+function spoilRoot(path: string, name: string): void {
+  const database = new (loadSqlite().DatabaseSync)(path);
+  const row = database.prepare('SELECT rootpage FROM sqlite_schema WHERE name = ?').get(name);
+  database.close();
+  zero(path, (Number(row?.rootpage) - 1) * 4_096);
+}
+
 /** A free page may have the row too. */
 function spoil(path: string): void {
   for (const { index } of fs.readFileSync(path, 'latin1').matchAll(/note 30 /g)) zero(path, index);
@@ -168,6 +176,7 @@ for (const [finder, meet] of Object.entries<(cluster: Fixture) => Promise<void>>
 
 for (const [what, change] of Object.entries<(path: string) => void>({
   'without its first page': (path) => zero(path, 0),
+  'whose timers are damaged': (path) => spoilRoot(path, '_kommander_due'),
   'that is lost': (path) => fs.rmSync(path),
 }))
   test(`a node starts with a database ${what}, and answers nothing from it`, async () => {

@@ -9,13 +9,19 @@ import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
 import { lackedVersion } from '../machine-failed.ts';
 import { spaceHere } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { markDirty } from '../turns.ts';
 
 /** Called when a machine is created, and after a snapshot, a split, a merge or a switch. */
 export function reviewVersion(replicas: Replicas, partition: Partition): void {
-  const agenda = partition.machine?.agenda?.();
+  let agenda: Agenda | PromiseLike<Agenda> | undefined;
+  try {
+    agenda = partition.machine?.agenda?.();
+  } catch (error) {
+    // The timers or the journal are damaged. The rebuild is followed by another review.
+    if (!isUnusable(partition)) throw error;
+  }
   if (agenda === undefined) return;
   if (!isThenable(agenda)) return noteVersion(replicas, partition, agenda);
   void Promise.resolve(agenda).then(
