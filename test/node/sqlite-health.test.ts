@@ -216,6 +216,29 @@ for (const [change, isFirst] of [
     assert.ok(cluster.logged('c', 'database-damaged') > 0);
   });
 
+test('damage that a trial meets is no failure of the migration', async () => {
+  const migrate = 'CREATE INDEX texts ON notes (text)';
+  const stateMachine = defineMachine({
+    ...notes.definition,
+    version: 2,
+    previous: notes,
+    initial: sqlite({
+      schema: `CREATE TABLE notes (owner TEXT, text TEXT); ${migrate}`,
+      keys: { notes: 'owner' },
+    }),
+    migrate,
+  });
+  await using cluster = await opened(3);
+  for (const nodeId of cluster.nodeIds) await cluster.close(nodeId);
+  spoil(cluster.pathOf('c'));
+  for (const nodeId of cluster.nodeIds) await cluster.start(nodeId, { stateMachine });
+  const isSwitched = (nodeId: string): boolean => cluster.logged(nodeId, 'version-switched') > 0;
+  await cluster.until(() => cluster.nodeIds.some(isSwitched), 'the version is switched');
+  assert.equal(cluster.logged('c', 'migration-failed'), 0);
+  await cluster.until(() => cluster.logged('c', 'replica-rebuilt') === 1, 'c is rebuilt');
+  await cluster.assertEqual();
+});
+
 test('a damaged replica keeps its vote, so that two of three nodes go on', async () => {
   await using cluster = await opened(3);
   await cluster.tamper('c', spoil);

@@ -12,7 +12,7 @@ import { addPause, cancelPause } from '../pauses.ts';
 import type { Trial, Versioning } from '../state/agenda.ts';
 import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
 
 export interface TrialRequest {
   readonly partitionId: PartitionId;
@@ -122,13 +122,16 @@ function tryInPause(
 
 async function failureOf(
   replicas: Replicas,
-  { id: partitionId, machine }: Partition,
+  partition: Partition,
   version: number,
 ): Promise<string | undefined> {
+  const { id: partitionId, machine } = partition;
   try {
-    await machine?.tryVersion?.(version);
+    if (!isUnusable(partition)) await machine?.tryVersion?.(version);
     return undefined;
   } catch (error) {
+    // The replica will get the state of a peer, which makes a trial of its own.
+    if (isUnusable(partition)) return undefined;
     const fields = { partitionId, version, error };
     // A state that does not fit twice may well be migrated in place.
     if (isKommanderError(error, 'MEMORY_FULL')) {
