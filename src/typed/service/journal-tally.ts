@@ -1,5 +1,7 @@
 // Sums over the records of a journal, by kind. They follow from the records and are never stored.
 
+import { assert } from '../../base/assert.ts';
+
 /** `failed` is an event or a refusal at which all attempts of a consumer have failed. */
 export type RecordKind = 'event' | 'refusal' | 'failed';
 
@@ -21,6 +23,7 @@ export class JournalTally {
   count({ kind, name, position }: Counted, bytes: number, sign: 1 | -1 = 1): void {
     if (this.bytes[kind] === 0) this.floors[kind] = position - 1;
     this.bytes[kind] += sign * bytes;
+    assert(this.bytes[kind] >= 0, 'Invariant: only counted records are dropped');
     if (kind !== 'failed') return;
     const count = (this.failedCounts.get(name) ?? 0) + sign;
     if (count === 0) this.failedCounts.delete(name);

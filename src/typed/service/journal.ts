@@ -2,11 +2,13 @@
 // partition's version. Every replica drops the same records at the same entry.
 
 import { createHash } from 'node:crypto';
+import { assert } from '../../base/assert.ts';
 import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
 import {
   type Consumer,
   forgetLeaps,
+  isUpgraded,
   type Marks,
   nextPosition,
   noteDropped,
@@ -34,6 +36,7 @@ export function addRecord(
   { key, kind, name, data, again }: Omit<JournalRecord, 'position' | 'timeMs'>,
 ): void {
   const { marks, timeMs } = store.header;
+  assert(kind !== 'failed' || isUpgraded(marks), 'Invariant: earlier releases know every record');
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
   trimJournal(store, version);
@@ -81,6 +84,8 @@ function trim(
     last[record.kind] = through;
     byteCount -= recordBytes(record);
   }
+  assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
+  assert(through <= marks.lastPosition, 'Invariant: no record is above lastPosition');
   if (through > 0) {
     journal.dropThrough(through, kind);
     noteDropped(marks.droppedEvents, allHashes, last.event);

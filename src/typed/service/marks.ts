@@ -2,6 +2,7 @@
 // that (docs/internals/sessions-and-feeds.md#journals-and-cursors). Nearly all of it is kept by
 // hash, because the keys of one partition may have come from several others.
 
+import { assert } from '../../base/assert.ts';
 import {
   allHashes,
   evenSpans,
@@ -264,7 +265,9 @@ export function consumerIn({ consumers }: Marks, name: string): Consumer | undef
   return consumers.find((each) => each.name === name);
 }
 
-export function addConsumer({ consumers }: Marks, consumer: Consumer): void {
+export function addConsumer(marks: Marks, consumer: Consumer): void {
+  const { consumers } = marks;
+  assert(consumerIn(marks, consumer.name) === undefined, 'Invariant: a name has one consumer');
   consumers.push(consumer);
   consumers.sort((one, next) => (one.name < next.name ? -1 : 1));
 }
