@@ -32,6 +32,8 @@ export interface Instance<State> {
   onBug?: (bug: ApplyBug) => void;
   /** Lets the node name the command in which the machine fails or hangs. */
   watch?: CommandWatch;
+  /** For the simulator: see `service/invariants.ts`. */
+  readonly checkInvariants?: () => void;
   /** Set by a store that keeps the state in files. The node then sets the next two. */
   store?: OwnStore;
   home?: StoreHome;

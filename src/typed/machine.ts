@@ -15,6 +15,7 @@ import { answerOf } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { passes } from './service/commands.ts';
+import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
 import type {
@@ -113,6 +114,7 @@ function stateMachineOf(
   const instance: Instance<object> = {
     machine,
     outcomes: noOutcomes(),
+    checkInvariants: () => checkServiceInvariants(store),
     get state() {
       return store.state;
     },
