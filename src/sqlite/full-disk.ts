@@ -37,7 +37,8 @@ export async function awaitRoom(
   attempt: number,
   check: () => void,
 ): Promise<void> {
-  const wantedBytes = freeBytesOf(files) + gainBytesMin;
+  // The free space of the computer must not change the course of a simulated run.
+  const wantedBytes = files.isKept ? freeBytesOf(files) + gainBytesMin : Number.POSITIVE_INFINITY;
   for (let restMs = Math.min(pollMs * 2 ** attempt, pauseMsMax); restMs > 0; restMs -= pollMs) {
     await sleep(clock, pollMs);
     check();

@@ -6,6 +6,7 @@
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { sleep } from '../../../base/sleep.ts';
 import type {
@@ -142,6 +143,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   function checkInvariant(): void {
+    checkService(options.inner, order.partitionId);
     const broken = callUsers('the invariant', () => options.invariant?.(options.inner));
     if (broken === undefined) return;
     throw new ViolationError(
@@ -334,6 +336,18 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   };
 }
 
+/** A database that has failed, or is being replaced, has nothing to check. */
+function checkService(machine: StateMachine, partitionId: PartitionId): void {
+  const instance = instanceOf(machine);
+  try {
+    if (instance?.restoring === undefined) instance?.checkInvariants?.();
+  } catch (error) {
+    if (isKommanderError(error, 'APPLY_FAILED')) return;
+    const rule = 'The invariants of a service hold';
+    throw new ViolationError(rule, String(error), partitionId, error);
+  }
+}
+
 /**
  * The members that the wrapper passes on unchanged: the codec of results, the methods that only
  * describe the state, and the symbols of a typed machine.
@@ -342,6 +356,7 @@ function passedOn(machine: StateMachine): Partial<StateMachine> {
   const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
   return {
     ...Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)])),
+    ...(machine.recallsResults && { recallsResults: true }),
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
     ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
