@@ -13,7 +13,7 @@ import type { Model } from './models/support/model.ts';
 import { modelProof } from './models/support/play.ts';
 
 for (const name of modelNames) {
-  test(`the model ${name} holds among faults`, async () => {
+  test(`the model ${name} holds among faults${name === 'databases' ? ' (slow)' : ''}`, async () => {
     const model = await loadModel(name);
     const counters = Object.keys(model.counters);
     let missing = sized(counters.slice(0, 1), counters);
