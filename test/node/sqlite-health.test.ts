@@ -389,6 +389,24 @@ test('deleted rows give their room back and are in no backup, and the others kee
   await cluster.assertEqual();
 });
 
+test('a large database of 0.3.0 is rewritten only at a start', async () => {
+  using _ = lowered(upkeepLimits, { freePagesMin: 16, rewriteBytesMax: 1_000 });
+  await using cluster = await opened(1, 200);
+  await cluster.tamper('a', (path) => {
+    const database = new (loadSqlite().DatabaseSync)(path);
+    database.exec('PRAGMA auto_vacuum = NONE; VACUUM');
+    database.close();
+  });
+  await cluster.drive(cluster.at('a').drop(198));
+  await cluster.run(electionMs);
+  await cluster.close('a');
+  assert.ok(fs.statSync(cluster.pathOf('a')).size > 200_000);
+  await cluster.start('a');
+  assert.deepEqual(await cluster.drive(cluster.at('a').rowids()), [199, 200]);
+  await cluster.close('a');
+  assert.ok(fs.statSync(cluster.pathOf('a')).size < 100_000);
+});
+
 for (const worker of [false, true])
   test(`a database of 0.3.0 shrinks, and damage is reported, ${worker ? 'with' : 'without'} a worker thread (slow)`, async () => {
     const data = fs.mkdtempSync(join(root, 'real-'));
