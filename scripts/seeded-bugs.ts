@@ -48,7 +48,8 @@ process.stdout.write(`${missed.length} not found${missed.length > 0 ? `: ${misse
 process.exitCode = missed.length > 0 ? 1 : 0;
 
 function writeSeed({ id, model }: SeededBug, seed: number): void {
-  const name = model === undefined ? 'catalogue' : model === 'skips' ? 'skip-bugs' : 'model-bugs';
+  const own: Record<string, string> = { skips: 'skip-bugs', databases: 'database-bugs' };
+  const name = model === undefined ? 'catalogue' : (own[model] ?? 'model-bugs');
   const file = new URL(`../test/seeded-bugs/${name}.ts`, import.meta.url);
   const place = new RegExp(`(?<before>id: '${id}',.*?seed: )[\\d_]+`, 's');
   writeFileSync(file, readFileSync(file, 'utf8').replace(place, `$<before>${seed}`));

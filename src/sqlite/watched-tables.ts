@@ -40,7 +40,7 @@ export function watchedTables(
     timers: {
       set: (timer) => writing(() => timers.set(timer)),
       delete: (key, id) => writing(() => timers.delete(key, id)),
-      first: () => reading(timers.first),
+      first: () => reading(() => timers.first()),
       all: () => iterating(timers.all()),
     },
     journal: {

@@ -78,10 +78,11 @@ test('a rowid of 64 bits is exact, and its row is stored and moves', async () =>
   assert.equal(ids, `${-id},7,${id}`);
 });
 
-const searchable = machineOf({
+const searchOptions = {
   schema: `CREATE TABLE notes (id INTEGER PRIMARY KEY, body);
     CREATE VIRTUAL TABLE words USING fts5 (body, content = notes, content_rowid = id)`,
-});
+};
+const searchable = machineOf(searchOptions);
 const learn = (id: number, body: string): string =>
   `INSERT INTO words (rowid, body) VALUES (${id}, '${body}')`;
 const forget = (id: number, body: string): string =>
@@ -120,7 +121,7 @@ test('a ranked search in such an index fails only its command, whatever the batc
 test('a batch that is applied again for a ranked search keeps the same events', async () => {
   const emit = command({}, (_db: Database, text: string, context) => context.emit('noted', text));
   const machine = defineMachine({
-    initial: searchable.definition.initial,
+    initial: sqlite(searchOptions),
     journal: { keptBytes: 0, bytesMax: 1_024 },
     ...anything,
     commands: { ...anything.commands, emit },

@@ -219,7 +219,7 @@ for (const [change, isFirst] of [
 test('damage that a trial meets is no failure of the migration', async () => {
   const migrate = 'CREATE INDEX texts ON notes (text)';
   const stateMachine = defineMachine({
-    ...notes.definition,
+    commands: {},
     version: 2,
     previous: notes,
     initial: sqlite({

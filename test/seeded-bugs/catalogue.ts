@@ -3,6 +3,7 @@
 // a copy of the sources, one at a time.
 
 import type { SeededBug } from './bug.ts';
+import { databaseBugs } from './database-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
 
@@ -575,4 +576,5 @@ export const seededBugs: readonly SeededBug[] = [
 
   ...modelBugs,
   ...skipBugs,
+  ...databaseBugs,
 ];
