@@ -380,7 +380,6 @@ export const modelBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'isMissed', beside: 'nextStep', change: { returns: 'true' } }],
   },
-
   // Comparison
   {
     id: 'checkpoint-not-compared',
@@ -440,7 +439,6 @@ export const modelBugs: readonly SeededBug[] = [
       { function: 'writeCheckpoint', beside: 'copyState', change: { returns: 'undefined' } },
     ],
   },
-
   // Memory
   {
     id: 'shortage-not-announced',
@@ -565,7 +563,9 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'timers',
     seed: 1,
-    places: [{ function: 'applyStep', beside: 'applyEntry', change: { only: 'left', of: '||' } }],
+    places: [
+      { function: 'applyStep', beside: 'applyEntry', change: { only: 'left', of: '||', at: 2 } },
+    ],
   },
   {
     id: 'lease-ends-unasked',
