@@ -546,7 +546,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The journal drops events that a named consumer has not acknowledged.',
     profile: 'ranges',
     model: 'subscriptions',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'heldPosition', change: { returns: 'Infinity' } }],
   },
   {
