@@ -14,6 +14,7 @@ import {
   dropQueuedRequests,
   endSnapshots,
   enqueueCommit,
+  exchangeLastOutcomes,
   failCallers,
   handLeadershipOver,
   isApplierBusy,
@@ -37,6 +38,7 @@ async function close(host: Host): Promise<void> {
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
   sendAllGathered(host.services);
   if (host.node.state !== 'failed') {
+    const exchanging = exchangeLastOutcomes(host.replicas);
     enterState(host.node, 'closing');
     // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would
     // never become empty.
@@ -49,6 +51,7 @@ async function close(host: Host): Promise<void> {
         ([...host.peers.calls.values()].every(({ wait }) => !wait.mayTakeEffect) &&
           partitions().every((p) => p.proposals.entries === 0)),
     );
+    if (exchanging !== undefined) await exchanging;
   }
   const drained = Promise.withResolvers<void>();
   if (host.node.state === 'closing') await within(host, storeMachines(host, drained.promise));

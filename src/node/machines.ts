@@ -95,6 +95,7 @@ export function applicationMachine(
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
   if (typed !== undefined) typed.watch = new MachineWatch(settings);
+  if (typed !== undefined && !settings.compareReplicas) typed.hasher = undefined;
   if (machine !== undefined && typed?.store !== undefined) {
     Object.assign(typed, { home: settings.storeHome, partitionId });
     if (isTemporary(settings.storeHome)) Reflect.deleteProperty(machine, 'appliedIndex');

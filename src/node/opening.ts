@@ -15,7 +15,13 @@ import { ownReplicaId } from './peers/index.ts';
 import { attachHost, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
-import { measureMemory, noteStoreTrouble, startUnlessFull, stopReplica } from './replica/index.ts';
+import {
+  measureMemory,
+  noteStoreTrouble,
+  resumeDoubts,
+  startUnlessFull,
+  stopReplica,
+} from './replica/index.ts';
 import { followProviders } from './services/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
 import {
@@ -74,6 +80,7 @@ export async function openHost(
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(host.replicas, ...given);
     opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(host);
+    resumeDoubts(host.replicas, contents.meta);
     for (const damage of damages) stopReplica(host.replicas, ...damage);
     await startUnlessFull(host.replicas, () => restoreMachines(host));
     checkOwnStores(host);

@@ -62,6 +62,8 @@ export class Connection {
   otherKeyChange: { readonly table: string; readonly error: Error } | undefined;
   /** Set while an entry runs again whose ranked search has spoiled the transaction. */
   refusesRankedSearch = false;
+  /** The application's statements that did not fit the tables, or this version of SQLite. */
+  misfitCount = 0;
   readonly #temporaryDirectory: string | undefined;
   /** Whether the virtual tables were found sound since the connection was opened. */
   #wereIndexesChecked = false;
@@ -106,7 +108,10 @@ export class Connection {
       throw new TypeError(`give exactly one statement, or use exec(): ${shownSql(sql)}`);
     checkAllowed(first, role);
     const { effect, tokens } = first;
+    // It stays counted if `prepare` throws.
+    this.misfitCount += 1;
     const statement = this.raw.prepare(effect === 'none' ? 'SELECT 1 WHERE 0' : first.sql);
+    this.misfitCount -= 1;
     const setsSequence =
       effect === 'write' && tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence');
     return { statement, effect, setsSequence, readsBigInts: false, returnsArrays: false };

@@ -101,6 +101,14 @@ export class SqliteStore implements ServiceStore {
     return database && splitObstacleOf(database.own.summary);
   }
 
+  get changeSum(): number {
+    return this.#found()?.connection.sums.reduce((sum, each) => (sum + each) | 0, 0) ?? 0;
+  }
+
+  get misfitCount(): number {
+    return this.#found()?.connection.misfitCount ?? 0;
+  }
+
   applying(
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,

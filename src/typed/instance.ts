@@ -24,6 +24,8 @@ export interface Instance<State> {
   restoring?: Promise<void> | undefined;
   /** What came of the commands since the start or the last restore. */
   outcomes: Outcomes;
+  /** The hashes of the last batch (`service/outcome-hashes.ts`), if outcomes are compared. */
+  hasher?: { hashes: readonly number[] } | undefined;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

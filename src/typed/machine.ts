@@ -18,6 +18,7 @@ import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
+import { OutcomeHasher } from './service/outcome-hashes.ts';
 import type {
   CallOf,
   ResultOf,
@@ -122,13 +123,24 @@ function stateMachineOf(
   const store: ServiceStore =
     storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
   const replica: Replica = { versions, store, instance, failedTimers: {} };
-  const apply = (entries: readonly CommittedEntry[]): unknown[] | Promise<unknown[]> =>
-    store.applying(entries, (entry) => {
+  // The library's own machines are the same code on all nodes of a release.
+  const isCompared = store.methods.stateDigest !== undefined && !newest.definition.builtIn;
+  const ownHasher = new OutcomeHasher(store);
+  if (isCompared) instance.hasher = ownHasher;
+  const apply = (entries: readonly CommittedEntry[]): unknown[] | Promise<unknown[]> => {
+    // The node may have switched the comparison off.
+    const hasher = instance.hasher && ownHasher;
+    replica.hasher = hasher;
+    if (hasher !== undefined) hasher.hashes = [];
+    return store.applying(entries, (entry) => {
+      hasher?.begin();
       const outcome = applyEntry(replica, entry);
+      hasher?.end(entry.index, outcome);
       instance.watch?.leave();
       noteOutcome(instance.outcomes, entry.index, outcome);
       return outcome;
     });
+  };
   return {
     ...store.methods,
     [instanceKey]: instance,

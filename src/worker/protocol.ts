@@ -163,6 +163,8 @@ export interface MachineHandlers {
   tryVersion(id: PartitionId, version: number): void | Promise<void>;
   exchangeOutcomes(id: PartitionId, given: Outcomes | undefined): Outcomes | undefined;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
+  /** As `apply`, with the hashes of the outcomes. */
+  applyHashed(id: PartitionId, entries: FlatEntries): HashedResults | Promise<HashedResults>;
   /** Does all steps. @returns what the last one yields */
   capture(id: PartitionId, purpose: CapturePurpose, roomBytes: number): Promise<number>;
   snapshot(id: PartitionId): Promise<SentSnapshot>;
@@ -208,7 +210,11 @@ export interface Shape {
   readonly has: Readonly<Record<keyof StateMachine, boolean>>;
   /** The same number for all machines of one `defineMachine`. */
   readonly definitionId: number | undefined;
+  /** Whether it hashes its outcomes. */
+  readonly isHashing: boolean;
 }
+
+export type HashedResults = [results: SentResults, hashes: readonly number[]];
 
 export type SentSnapshot =
   | Uint8Array

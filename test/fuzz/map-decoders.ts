@@ -9,7 +9,9 @@ import { machinesTopic } from '../../src/node/control/partitions/machine-calls.t
 import { stopNotesCodec } from '../../src/node/replays.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/comparison/comparing.ts';
+import { outcomesTopic } from '../../src/node/replica/comparison/exchanging.ts';
 import { sampleTopic } from '../../src/node/replica/comparison/sampling.ts';
+import { doubtsCodec } from '../../src/node/replica/comparison/stored-doubts.ts';
 import { pageTopic } from '../../src/node/replica/feed/serving.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/measuring.ts';
@@ -81,6 +83,14 @@ const sampleVerdict = {
   path: '$.a',
 };
 
+const doubt = {
+  difference: 'lacking',
+  index: 8,
+  isTold: true,
+  witnesses: ['a'],
+  outcome: '3 0',
+} as const;
+
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
@@ -96,6 +106,21 @@ export const mapDecoders: readonly Decoder[] = [
         snapshotName: '1-9-2',
         progress: { index: 3, entries: 6, bytes: 700, isDue: false },
         outcomes: { fromIndex: 4, endIndex: 10, refused: [5, 8] },
+      },
+    ],
+  ]),
+  described('doubts', doubtsCodec, [
+    [{ partitionId: 1, sinceIndex: 9, facts: doubt, contradicted: ['b'] }],
+  ]),
+  described('outcomes', outcomesTopic.response, [
+    [
+      {
+        partitionId: 1,
+        throughIndex: 9,
+        stretches: [{ fromIndex: 8, bytes: new Uint8Array(16) }],
+        doubtedOutcome: '17 0',
+        doubt,
+        isChecked: true,
       },
     ],
   ]),

@@ -89,6 +89,7 @@ test('the status names the generation of each node, and who holds each feature b
       'services bcde',
       'journals bcde',
       'skips bcde',
+      'outcomes bcde',
     ],
   );
 });

@@ -154,20 +154,21 @@ test('splits and merges keep all words, and calls that were routed by the map be
   const words = Array.from({ length: 600 }, (_, at) => String(at).padEnd(1_000));
   await Promise.all(words.map((each) => node.route(each).replicate('size', Buffer.from(each))));
   const before = allWords();
+  const id = Math.max(...node.partitionIds()) + 1;
   const splitting = node.splitPartition(1);
   blockUntil(() =>
-    node.partitionMap().partitions.some(({ partitionId, range }) => partitionId === 3 && range),
+    node.partitionMap().partitions.some(({ partitionId, range }) => partitionId === id && range),
   );
   assert.ok(words.every((each) => node.partitionOf(each) === 1));
   const stale = [node.replicate(1, 'add', Buffer.from('stale')), node.read(1)];
   await Promise.all(stale.map((call) => assert.rejects(call, { code: 'PARTITION_MOVED' })));
   await splitting;
-  await Promise.all([node.read(1), node.read(3)]);
+  await Promise.all([node.read(1), node.read(id)]);
   assert.deepEqual(
-    machines.get(3)?.words,
-    new Set(before.filter((each) => each !== 'late' && node.partitionOf(each) === 3)),
+    machines.get(id)?.words,
+    new Set(before.filter((each) => each !== 'late' && node.partitionOf(each) === id)),
   );
-  await node.mergePartitions(1, 3);
+  await node.mergePartitions(1, id);
   await node.read(1);
   assert.deepEqual(allWords(), before);
   assert.equal(machines.get(1)?.copyCount, 1);

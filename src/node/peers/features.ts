@@ -100,6 +100,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'skipped entries',
     stored: { isUsed: ({ releases }) => releases.hasSkips },
   },
+  outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

@@ -39,6 +39,10 @@ export {
   uncompared,
   verifyMsMax,
 } from './comparison/comparing.ts';
+export { doubtText, trustedSources } from './comparison/doubts.ts';
+export { exchangeNow } from './comparison/exchanging.ts';
+export { resumeDoubts } from './comparison/stored-doubts.ts';
+export { checkTrusted, exchangeLastOutcomes, trustTopic } from './comparison/trusting.ts';
 export { replicaNodes, troubledReplicas, verdictFields } from './comparison/verdicts.ts';
 export { failCallers, stopPartition } from './failure.ts';
 export { keysMoved, moveOf } from './feed/moves.ts';
@@ -153,6 +157,7 @@ export {
   hasOtherVoter,
   hasReplica,
   isDamaged,
+  isInDoubt,
   newStoredPartition,
   type Partition,
   replaceReplicaId,

@@ -6,7 +6,9 @@ import { trialTopic } from './agenda/trials.ts';
 import { ledgerTopic, resultsTopic } from './calls/ledger-calls.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';
+import { outcomesTopic } from './comparison/exchanging.ts';
 import { sampleTopic } from './comparison/sampling.ts';
+import { doubtsTopic, trustTopic } from './comparison/trusting.ts';
 import { verdictTopic } from './comparison/verdicts.ts';
 import { pageTopic } from './feed/serving.ts';
 import { progressTopic } from './lag/surveys.ts';
@@ -31,6 +33,9 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   sampleTopic,
   verdictTopic,
   compareTopic,
+  outcomesTopic,
+  doubtsTopic,
+  trustTopic,
   shortageTopic,
   progressTopic,
   versionsTopic,

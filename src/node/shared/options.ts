@@ -198,6 +198,7 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
     deriveDefault: ({ clock }) => (clock === systemClock ? processGauge() : undefined),
   },
   compareReplicas: { ...aFlag, byDefault: true },
+  rebuildReplicas: { ...aFlag, byDefault: true },
 };
 
 /** @throws INVALID_OPTION naming the option */

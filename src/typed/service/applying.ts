@@ -29,6 +29,7 @@ import {
 import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
 import { upgradeMarks } from './marks.ts';
+import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
 import {
   editedVersion,
@@ -49,6 +50,7 @@ export interface Replica {
    * A consumer has asked for what only an upgraded journal has. It tells the leader, not the state.
    */
   isUpgradeAsked?: true;
+  hasher?: OutcomeHasher | undefined;
 }
 
 /** The timers that one entry fires. Other writes get their turn before the next such entry. */
@@ -93,7 +95,7 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
   const { onError, resultCodec } = definition;
   const apply: typeof definition.apply = (state, command, place) => {
     const result = store.running(context, () => definition.apply(state, command, place, context));
-    takeEffects(store, occasion, context);
+    takeEffects(replica, occasion, context);
     return result;
   };
   return outcomeOf(
@@ -164,7 +166,11 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
 }
 
 /** @throws APPLY_FAILED */
-function switchTo({ versions, store }: Replica, number: number, entry: CommittedEntry): Version {
+function switchTo(
+  { versions, store, hasher }: Replica,
+  number: number,
+  entry: CommittedEntry,
+): Version {
   const version = versionAt(versions, number);
   if (store.header.version > 0) versionsBetween(versions, store.header.version, number);
   const timeMs = advance(store, entry);
@@ -176,6 +182,7 @@ function switchTo({ versions, store }: Replica, number: number, entry: Committed
       { code: 'APPLY_FAILED', details: { version: number }, cause },
     );
   }
+  hasher?.skipChanges();
   return version;
 }
 
@@ -217,6 +224,7 @@ function runCommand(
       if (!('inputs' in cause)) {
         const firing = { timer: cause, entry, timeMs: occasion.timeMs, thrown: error };
         noteFailedTimer(replica.failedTimers, instance.observe, firing);
+        replica.hasher?.failedTimer(cause);
       }
       // The texts of errors differ between releases of Node.js, so none gets into the journal.
       const facts =
@@ -232,13 +240,14 @@ function runCommand(
     }
     outcome = failure;
   }
-  takeEffects(store, occasion, context);
+  takeEffects(replica, occasion, context);
   return outcome;
 }
 
-function takeEffects(store: ServiceStore, occasion: Occasion, context: Context): void {
+function takeEffects({ store, hasher }: Replica, occasion: Occasion, context: Context): void {
   const { key } = occasion;
   for (const effect of Context.effectsOf(context) ?? []) {
+    hasher?.effect(effect);
     if (effect.kind === 'setTimer') store.timers.set(effect.timer);
     else if (effect.kind === 'cancelTimer') store.timers.delete(key, effect.id);
     else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });

@@ -81,6 +81,10 @@ export interface ServiceStore {
   readonly isAtomic: boolean;
   /** Why the state must not be split. */
   readonly splitObstacle?: string | undefined;
+  /** The sum of the hashes of all changed rows, if the store keeps one. */
+  readonly changeSum?: number;
+  /** Grows with every statement that cannot be prepared. */
+  readonly misfitCount?: number;
   /** Applies one batch. `outcomeOf` throws only what must stop the replica. */
   applying(
     entries: readonly CommittedEntry[],

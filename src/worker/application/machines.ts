@@ -30,6 +30,7 @@ import { instanceOf } from '../../typed/machine.ts';
 import { entriesOf, type FlatEntries } from '../entries.ts';
 import type {
   ChannelToThread,
+  HashedResults,
   MachineHandlers,
   SentMemory,
   SentRange,
@@ -105,6 +106,15 @@ export class Machines {
         return instance && exchangeOutcomes(instance, { events: this.#events, given });
       },
       apply: (id, entries) => this.#apply(of(id), id, entries),
+      applyHashed: (id, entries) => {
+        const machine = of(id);
+        const hashed = (results: SentResults): HashedResults => [
+          results,
+          instanceOf(machine)?.hasher?.hashes ?? [],
+        ];
+        const sent = this.#apply(machine, id, entries);
+        return sent instanceof Promise ? sent.then(hashed) : hashed(sent);
+      },
       async capture(id, purpose, roomBytes) {
         let heldBytes = 0;
         for await (heldBytes of of(id).captureWithin(purpose, roomBytes))
@@ -182,6 +192,7 @@ export class Machines {
         freesMemory: machine.freesMemory !== undefined,
       },
       definitionId: definition && this.#definitionIds.get(definition),
+      isHashing: instanceOf(machine)?.hasher !== undefined,
     };
   }
 

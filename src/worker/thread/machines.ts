@@ -21,7 +21,7 @@ import type {
 import { asCaptured } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { instanceKey } from '../../typed/machine.ts';
+import { instanceKey, instanceOf } from '../../typed/machine.ts';
 import { flatEntries } from '../entries.ts';
 import type {
   ChannelToApplication,
@@ -188,8 +188,14 @@ export class StandIns {
     });
     return {
       partitionId: id,
-      apply: async (entries) =>
-        resultsOf(id, await channel.call('apply', id, flatEntries(entries))),
+      async apply(entries) {
+        const hasher = instanceOf(this)?.hasher;
+        const flat = flatEntries(entries);
+        if (hasher === undefined) return resultsOf(id, await channel.call('apply', id, flat));
+        const [results, hashes] = await channel.call('applyHashed', id, flat);
+        hasher.hashes = hashes;
+        return resultsOf(id, results);
+      },
       resultCodec: standInCodec(id),
       snapshot: async () => bytesOf(channel, await channel.call('snapshot', id)),
       concurrentSnapshots: true,
@@ -241,13 +247,14 @@ export class StandIns {
 /** Removes from a stand-in the methods that the real machine lacks. */
 function shaped(
   machine: StateMachine,
-  { has, definitionId }: Shape,
+  { has, definitionId, isHashing }: Shape,
   instance: DistantInstance,
 ): StateMachine {
   for (const [name, isThere] of Object.entries(has))
     if (!isThere) Reflect.set(machine, name, undefined);
+  const hasher = isHashing ? { hashes: [] } : undefined;
   if (definitionId !== undefined)
-    Reflect.set(machine, instanceKey, { ...instance, machine: definitionId });
+    Reflect.set(machine, instanceKey, { ...instance, machine: definitionId, hasher });
   return machine;
 }
 

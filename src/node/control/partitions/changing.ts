@@ -19,7 +19,7 @@ import {
 } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { checkUpgraded, nodesOf } from '../../peers/index.ts';
-import { checkedKey, checkMergeVersions, partitionOf } from '../../replica/index.ts';
+import { checkedKey, checkMergeVersions, checkTrusted, partitionOf } from '../../replica/index.ts';
 import type {
   ChangesById,
   PartitionChange,
@@ -131,6 +131,8 @@ async function change(
     checkSameMachine(control, { sourceId: command.partitionId, targetId: planned.partitionId });
   const members = await plannedMembers(asking, command);
   if (command.kind === 'merge') await checkMergeVersions(control.replicas, command, limits);
+  for (const id of changedIds(command))
+    await checkTrusted(control.replicas, partitionOf(control.replicas, id));
   if (isPlan) return { ...planned, ...members };
   const committed = await commitMap(control, command, limits);
   const ids = resultingIds(committed, command);
@@ -157,6 +159,12 @@ async function change(
     .flatMap((id) => control.cluster.map.entries.get(id) ?? [])
     .map((entry) => infoOf(control.cluster.map, entry));
   return { kind: command.kind, partitionId, partitions, ...members };
+}
+
+/** The partitions from whose states a command makes others. */
+function changedIds(command: Command): PartitionId[] {
+  if (command.kind === 'merge') return [command.targetId, command.sourceId];
+  return command.kind === 'split' ? [command.partitionId] : [];
 }
 
 /** The partitions that a command leaves behind, the new one last. */

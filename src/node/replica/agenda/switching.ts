@@ -8,6 +8,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { termAt } from '../../../raft/log.ts';
 import { callPeer, checkUpgraded, isAvailable } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
+import { checkTrusted } from '../comparison/trusting.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -177,6 +178,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     const isOpen = plan.version < version && plan.nextVersion === version;
     return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
   };
+  // A switch would end the way back to the code with which the replicas agreed.
+  await checkTrusted(replicas, partition);
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
   // The writes since the trial may have added what the migration fails at.
@@ -184,6 +187,7 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs;
   const isChanged = isOld && index < partition.applying.lastApplied;
   if (isChanged) await tryMigration(replicas, partition, version);
+  if (isChanged || untried.length > 0) await checkTrusted(replicas, partition);
   // Meanwhile a node may have been restarted, or have got a replica.
   if ((isChanged || untried.length > 0) && (await untriedNow())?.length !== 0) return;
   // The merge would migrate the other partition without a trial.

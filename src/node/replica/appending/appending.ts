@@ -35,7 +35,7 @@ import {
 import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { noteAppended } from '../ticks/pacing.ts';
@@ -64,6 +64,7 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
   }
   // The ledger of this replica lacks the entries that it has skipped.
   if (partition.trouble?.kind === 'unusable') return;
+  if (isInDoubt(partition)) return;
   if (isDiskFull(replicas) || partition.trouble?.kind === 'full') {
     for (const proposal of dequeue(partition))
       refuse(replicas, partition, proposal, diskFull(replicas, partition));

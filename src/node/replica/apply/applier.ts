@@ -20,6 +20,7 @@ import {
 } from '../../shared/index.ts';
 import { noteAgendaChanged } from '../agenda/agenda.ts';
 import { noteSwitch, reviewVersion } from '../agenda/own-version.ts';
+import { forgetOutcomes } from '../comparison/doubts.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { machineFailed } from '../machine-failed.ts';
@@ -266,6 +267,7 @@ export async function restoreApplied(
   const { stage } = applying;
   enterStage(applying, 'restoring');
   endStoreTrouble(replicas, partition);
+  forgetOutcomes(replicas, partition);
   noteRange(ranging, descriptorOf(data)?.range ?? firstRangeState, index);
   await restoreState(replicas, partition, snapshot);
   enterStage(applying, stage);

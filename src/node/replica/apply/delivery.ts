@@ -17,6 +17,7 @@ import {
   systemTypes,
   visitCommands,
 } from '../../shared/index.ts';
+import { noteOutcomes } from '../comparison/exchanging.ts';
 import { applyPlaceholders, applyToLedger } from '../ledger/replica.ts';
 import { applyFailed, applyNaming } from '../skips/naming.ts';
 import type { Replicas } from '../state/context.ts';
@@ -155,6 +156,7 @@ function deliver(
     // Emit the entries before `done`, which may emit `restoreFinished`.
     if (hasListeners(replicas)) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
+    noteOutcomes(replicas, partition, entries);
     done(checked);
   };
   const outcome = applyNaming(replicas, partition, entries);

@@ -38,7 +38,7 @@ import type { Write } from '../proposals/write.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import type { Freshness } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isInDoubt, type Partition } from '../state/partition.ts';
 import { checkedRead, checkedWrite } from './arguments.ts';
 import { queryHere, type RoutedRead, writeHere } from './requests.ts';
 
@@ -95,10 +95,11 @@ export function isReadHere(replicas: Replicas, partition: Partition): boolean {
 
 /**
  * Whether the leader may make a write for a replica that is here. The state of a machine without
- * `query` can be read only in place, so its callers rely on finding their writes there.
+ * `query` can be read only in place, so its callers rely on finding their writes there. A replica
+ * in doubt is not read at all.
  */
-export function mayWriteThere({ machine }: Partition): boolean {
-  return machine?.query !== undefined;
+export function mayWriteThere(partition: Partition): boolean {
+  return partition.machine?.query !== undefined || isInDoubt(partition);
 }
 
 /**

@@ -19,7 +19,7 @@ export const comparisonDelayMs = 25_000;
  * The time limit for a comparison of a small state. Replicas that are further behind are left out,
  * and ask later.
  */
-const smallMsMax = 5_000;
+export const smallMsMax = 5_000;
 /** Comparisons after writes that a node runs at a time, and begins in one tick. */
 const runningMax = 64;
 

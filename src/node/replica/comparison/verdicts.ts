@@ -75,6 +75,7 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
   known.comparedIndex = index;
   const compared = groups.flat();
   if (compared.length < 2) return;
+  known.last = verdict;
   const { difference } = known;
   replicas.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
   if (groups.length > 1) {

@@ -7,7 +7,7 @@ import { nowMs } from '../../shared/index.ts';
 import { hearsLeader, leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
-import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
+import { hasReplica, isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { watch } from '../turns.ts';
 
@@ -25,7 +25,7 @@ export function cannotStore(replicas: Replicas): boolean {
 
 /** Whether the leader would answer sooner than this replica. */
 export function defersToLeader(replicas: Replicas, partition: Partition): boolean {
-  if (isUnusable(partition)) return mayAskLeader(replicas, partition);
+  if (isUnusable(partition) || isInDoubt(partition)) return mayAskLeader(replicas, partition);
   // The verdict outlasts the lag by a survey or two.
   return isLagging(partition) && isBehind(partition) && mayAskLeader(replicas, partition);
 }

@@ -17,7 +17,7 @@ import {
 import { handleSnapshotProgress } from '../snapshots/sending.ts';
 import { handleSnapshotPieceRequest } from '../snapshots/serving.ts';
 import type { Replicas } from '../state/context.ts';
-import { isUnusable, type Partition } from '../state/partition.ts';
+import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
@@ -99,7 +99,8 @@ function canTake(replicas: Replicas, partition: Partition, message: PeerMessage)
   if (isQueueFull(replicas, partition)) return false;
   // A replica that cannot apply entries would have to hand the leadership back.
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'full') return false;
-  if (message.type === 'timeoutNow' && isUnusable(partition)) return false;
+  if (message.type === 'timeoutNow' && (isUnusable(partition) || isInDoubt(partition)))
+    return false;
   return !isDiskFull(replicas) || !needsStorage(message);
 }
 

@@ -2,6 +2,7 @@
 // closing.
 
 import { tickAgendas } from '../agenda/agenda.ts';
+import { tickOutcomes } from '../comparison/exchanging.ts';
 import { tickComparisons } from '../comparison/schedule.ts';
 import { tickSurveys } from '../lag/surveys.ts';
 import { transferWhileFull, yieldIfStalled } from '../leadership/giving-up.ts';
@@ -49,6 +50,7 @@ export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
   proposeDueCheckpoints(replicas);
   tickAgendas(replicas);
   tickComparisons(replicas);
+  tickOutcomes(replicas);
   yieldIfStalled(replicas, latenessMs);
   transferWhileFull(replicas);
   if (tickCount % lazyFlushTicks === 0) void flushLazyHardStates(replicas);

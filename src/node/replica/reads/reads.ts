@@ -20,7 +20,7 @@ import { leaderNode } from '../replicas.ts';
 import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
-import { isUnusable, type Partition } from '../state/partition.ts';
+import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import type { ReadRound, Reads } from '../state/reads.ts';
 import { sendHeldNotices } from '../ticks/pacing.ts';
 import { guard, markDirty, watch } from '../turns.ts';
@@ -54,7 +54,7 @@ export function submitLeaseRead(
  */
 export function isReadable(partition: Partition, index: LogIndex | undefined): boolean {
   const { applying } = partition;
-  if (isUnusable(partition)) return false;
+  if (isUnusable(partition) || isInDoubt(partition)) return false;
   return index !== undefined && index <= applying.lastApplied && !isRestoring(applying);
 }
 
@@ -245,6 +245,11 @@ function readTimeout(partition: Partition): KommanderError {
 
 /** The leader has responded, or was not needed: this node is the slow one. */
 function notApplied(partition: Partition): KommanderError {
+  if (isInDoubt(partition))
+    return new KommanderError(
+      `this node's replica of partition ${partition.id} answers no reads, because a command had another outcome here than on a peer; read on another node, and see explain()`,
+      { code: 'READ_TIMEOUT', details: { partitionId: partition.id } },
+    );
   return new KommanderError(
     `this node did not apply the required entries of partition ${partition.id} in time: its disk is full or slow, or its state machine is slow or restoring a snapshot; try again, or read on another node`,
     { code: 'READ_TIMEOUT', details: { partitionId: partition.id } },

@@ -7,7 +7,7 @@ import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
 import { descriptorOf, pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/transfers.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import {
@@ -79,6 +79,7 @@ function serveFor(
   { to, snapshot: identity }: SnapshotPieceRequestItem,
 ): SnapshotServe | undefined {
   const { nodeId, snapshotSendsMax } = replicas.settings;
+  if (isInDoubt(partition)) return undefined;
   const present = replicas.snapshots.serves.get(keyOf(partition, to));
   if (present !== undefined && isSame(present.identity, identity)) return present;
   const { latest } = partition.snapshots;

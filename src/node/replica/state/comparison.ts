@@ -42,6 +42,8 @@ export interface ReplicaComparisons {
   agreedIndex: LogIndex | undefined;
   /** Its last digest was too long for comparisons between checkpoints. */
   isLarge: boolean;
+  /** The last verdict of all. */
+  last: Verdict | undefined;
   /** The last verdict, if it found a difference that has not ended. */
   difference: Verdict | undefined;
   /** Why its state machine gave no digest the last time. */
@@ -96,6 +98,7 @@ export function comparisonsOf({ replicas }: Comparisons, id: PartitionId): Repli
       comparedIndex: 0,
       agreedIndex: undefined,
       isLarge: false,
+      last: undefined,
       difference: undefined,
       failure: undefined,
     };

@@ -15,6 +15,7 @@ import type { Stall } from './leadership.ts';
 import { type LedgerWork, newLedgerWork } from './ledger.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
+import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
 import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
@@ -99,6 +100,7 @@ export interface Replicas extends Shared {
   readonly agendas: Agendas<Partition>;
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
+  readonly outcomes: NodeOutcomes<Partition>;
   readonly memory: MemoryWatch;
   readonly lag: NodeLag;
   readonly voterCheck: VoterCheck;
@@ -130,6 +132,7 @@ export function newReplicas(
     ledgerWork: newLedgerWork(),
     agendas: newAgendas(),
     comparisons: newComparisons(),
+    outcomes: newNodeOutcomes(),
     memory: newMemoryWatch(),
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },

@@ -27,6 +27,7 @@ import { type Leadership, newLeadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import type { LogPages } from './log-pages.ts';
 import { type Membership, type MissedRemoval, newMembership } from './membership.ts';
+import type { Outcomes } from './outcomes.ts';
 import { newProposals, type Proposals } from './proposals.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges.ts';
 import { newReads, type Reads } from './reads.ts';
@@ -79,6 +80,8 @@ export interface Partition {
   stopped: KommanderError | undefined;
   /** What is wrong with the store of the machine. @owner replica/store-troubles */
   trouble: StoreTrouble | undefined;
+  /** Undefined until a typed machine has applied a command. @owner replica/comparison */
+  outcomes: Outcomes | undefined;
 }
 
 /** Read-index requests that may wait in the core. */
@@ -151,6 +154,7 @@ export function openPartition(options: {
     raft,
     stopped: undefined,
     trouble: undefined,
+    outcomes: undefined,
     listedIn: 0,
     pace: undefined,
     pages: options.log.pages,
@@ -224,6 +228,11 @@ export function isUnusable({ trouble }: Pick<Partition, 'trouble'>): boolean {
 /** Whether the store of the machine must be replaced, although it may still be usable. */
 export function isDamaged({ trouble }: Pick<Partition, 'trouble'>): boolean {
   return trouble?.kind === 'unusable' || trouble?.kind === 'damaged';
+}
+
+/** Whether the replica must answer no caller, because a command had another outcome elsewhere. */
+export function isInDoubt({ outcomes }: Partition): boolean {
+  return outcomes?.doubt?.isFenced === true;
 }
 
 /** Whether the partition can go on without the state of this replica. */

@@ -7,16 +7,18 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { refreshMap } from '../../control/index.ts';
-import { backOff, earlierMember, retry, retryOn } from '../../peers/index.ts';
+import { backOff, earlierMember, poll, retry, retryOn } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   damageOf,
   hasOtherVoter,
   hasReplica,
   isDamaged,
+  isInDoubt,
   partitionOf,
+  trustedSources,
 } from '../../replica/index.ts';
-import { checkOpen } from '../../shared/index.ts';
+import { checkOpen, limitsIn } from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import {
   type BackupWork,
@@ -141,13 +143,16 @@ function findSources(cut: Cut): Promise<void> {
   });
 }
 
-const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE');
+/** A replica in doubt is busy: it hands over, and is then left out. */
+const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE', 'PARTITION_BUSY');
 
 async function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
   const own = services.replicas.partitions.get(range.partitionId);
   if (own !== undefined && hasReplica(own) && isDamaged(own)) await awaitRebuild(work, own);
   const attempt = async (): Promise<CaughtUp> => {
+    if (own !== undefined && isInDoubt(own) && (await staysInDoubt(work, own)))
+      return catchUpThere(work, range);
     const mayCopyRemotely =
       services.cluster.map.version > 0 || earlierMember(services.peers, 'map') === undefined;
     if (mayCopyRemotely && !hasReplica(partitionOf(services.replicas, range.partitionId)))
@@ -166,6 +171,19 @@ async function awaitRebuild({ services, signal }: BackupWork, partition: Partiti
     if (services.rebuilding.size === 0) count += 1;
     await backOff(services.peers, limits, idlePausesMax);
   }
+}
+
+/** Waits for the rebuild of a replica in doubt if one is due, for the same reason. */
+async function staysInDoubt(work: BackupWork, partition: Partition): Promise<boolean> {
+  const { replicas, rebuilding, peers } = work.services;
+  const isRebuilding = (): boolean => rebuilding.has(partition.id);
+  const isDue = (): boolean =>
+    partition.outcomes?.doubt?.isChecked === false ||
+    trustedSources(replicas, partition).length > 0;
+  const limits = { ...limitsIn(replicas, replicas.settings.electionMs), signal: work.signal };
+  await poll(peers, limits, () => isRebuilding() || !isDue());
+  await poll(peers, { ...limits, deadlineMs: Number.POSITIVE_INFINITY }, () => !isRebuilding());
+  return isInDoubt(partition);
 }
 
 async function hold(cut: Cut, source: Source): Promise<HeldCopy> {

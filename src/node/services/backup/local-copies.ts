@@ -11,6 +11,7 @@ import type { LogIndex, Snapshot } from '../../../raft/types.ts';
 import { backOff } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
+  checkTrusted,
   damageOf,
   decidedEntries,
   endSnapshotHold,
@@ -58,20 +59,22 @@ export function stepLimits({ services, signal }: BackupWork): WaitLimits {
   return { ...limitsOf(services, {}), signal };
 }
 
-/** Waits until this node's replica has applied everything acknowledged so far. @throws as a read */
-export function catchUpHere(
+/**
+ * Waits until this node's replica has applied everything acknowledged so far.
+ * @throws PARTITION_BUSY it is in doubt; and as a read
+ */
+export async function catchUpHere(
   work: BackupWork,
   { partitionId, rangeVersion }: VersionedRange,
 ): Promise<ReadResult> {
   const { services } = work;
   checkOpen(services);
   const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
-  return readHere(
-    services.replicas,
-    partitionOf(services.replicas, partitionId),
-    read,
-    rangeVersion,
-  );
+  const partition = partitionOf(services.replicas, partitionId);
+  const position = await readHere(services.replicas, partition, read, rangeVersion);
+  if (partition.outcomes !== undefined)
+    await checkTrusted(services.replicas, partition, [services.settings.nodeId]);
+  return position;
 }
 
 export function isCopiedAsLog({ machine }: Partition): boolean {

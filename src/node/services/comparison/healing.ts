@@ -1,5 +1,6 @@
-// Rebuilds the replicas whose stores are damaged, without an operator. The damaged store is given
-// up only when a peer's copy is stored, and a peer checks its own store before it gives one.
+// Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A state
+// is given up only when a peer's copy is stored, and a peer checks its own store before it gives
+// one.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
@@ -9,15 +10,20 @@ import { isConnected } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   attendUnusable,
+  checkTrusted,
+  exchangeNow,
   hasOtherVoter,
   hasReplica,
   isDamaged,
+  isInDoubt,
   leaderNode,
   replicaNodes,
+  trustedSources,
 } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Healing, Services } from '../state/context.ts';
-import { rebuildFrom, rebuildMsMax } from './rebuilding.ts';
+import { keepAside } from './keeping-aside.ts';
+import { busy, rebuildFrom, rebuildMsMax } from './rebuilding.ts';
 
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
@@ -34,9 +40,10 @@ export const healingLimits = {
 export function tickHealing(services: Services): void {
   const { replicas, healings, rebuilding } = services;
   if (services.node.state !== 'running') return;
-  for (const partition of troubledHere(services)) {
+  for (const partition of [...troubledHere(services), ...doubtedHere(services)]) {
     attendUnusable(replicas, partition);
-    if (!isDamaged(partition) || partition.stopped !== undefined) continue;
+    if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
+      continue;
     const known = healings.get(partition.id);
     const isRecent = known !== undefined && nowMs(services) - known.seenMs < healingLimits.forgetMs;
     const healing = isRecent ? known : { count: 0, dueMs: 0, seenMs: 0, failure: undefined };
@@ -58,11 +65,20 @@ export function troubledHere({ replicas }: Services): Partition[] {
   );
 }
 
+/** The running replicas that are in doubt. */
+export function doubtedHere({ replicas }: Services): Partition[] {
+  return [...replicas.outcomes.doubted].filter((each) => isInDoubt(each) && !each.stopped);
+}
+
 /** The leader comes first. No attempt is spent without one, or during a split or merge. */
 function sourcesOf(services: Services, partition: Partition): NodeId[] {
   const leader = leaderNode(services.replicas, partition);
   if (leader === undefined || !hasOtherVoter(partition)) return [];
   if (changeOf(services.cluster.map, partition.id) !== undefined) return [];
+  if (!isDamaged(partition))
+    return trustedSources(services.replicas, partition).filter((nodeId) =>
+      isConnected(services.peers, nodeId),
+    );
   return [...new Set([leader, ...replicaNodes(services.replicas, partition)])].filter(
     (nodeId) => nodeId !== services.settings.nodeId && isConnected(services.peers, nodeId),
   );
@@ -79,7 +95,8 @@ async function heal(
   // A state that is too large for one attempt gets more time in the next.
   const timeoutMs = attempt * rebuildMsMax;
   try {
-    await rebuildFrom(services, { partitionId, from, timeoutMs, isRenewing: false });
+    const prepare = isDamaged(partition) ? undefined : () => giveUp(services, partition, from);
+    await rebuildFrom(services, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
     healing.failure = undefined;
   } catch (error) {
     healing.failure = `from ${from}: ${messageOf(error)}`;
@@ -90,4 +107,21 @@ async function heal(
   }
   healing.count = attempt;
   healing.dueMs = nowMs(services) + services.settings.electionMs * 2 ** (attempt - 1);
+}
+
+/**
+ * Keeps the state of a replica in doubt aside. Either side may have met further differences while
+ * the copy was made.
+ *
+ * @throws PARTITION_BUSY, and as `keepAside`
+ */
+async function giveUp(services: Services, partition: Partition, from: NodeId): Promise<void> {
+  const { replicas } = services;
+  await checkTrusted(replicas, partition, [from]);
+  await exchangeNow(replicas);
+  if (!trustedSources(replicas, partition).includes(from))
+    throw busy(partition, `the state on "${from}" may lack what a caller was given`);
+  const path = await keepAside(services, partition);
+  const fields = { partitionId: partition.id, path };
+  if (path !== undefined) services.observe({ level: 'warn', name: 'state-kept-aside', fields });
 }

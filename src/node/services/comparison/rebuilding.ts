@@ -10,7 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, isUnknownCall, retry, whenMoved } from '../../peers/index.ts';
+import { callPeer, isUnknownCall, peerHas, retry, whenMoved } from '../../peers/index.ts';
 import type { CopiedState, Partition } from '../../replica/index.ts';
 import {
   addPause,
@@ -27,6 +27,7 @@ import {
   replicaNodes,
   storeCopy,
   submitProposal,
+  trustTopic,
 } from '../../replica/index.ts';
 import type { CommitResult, Comparison, RebuildOptions } from '../../shared/index.ts';
 import {
@@ -58,7 +59,11 @@ interface Work {
   readonly from: NodeId;
   /** Aborts when the time is over. */
   readonly signal: AbortSignal;
+  readonly prepare: Preparing | undefined;
 }
+
+/** Runs when the copy is stored and the applier pauses. If it throws, nothing is replaced. */
+type Preparing = () => Promise<void>;
 
 /** `rebuild` of a node. */
 export async function rebuild(
@@ -73,6 +78,9 @@ export async function rebuild(
   const [target, source] = [memberIn(services, 'nodeId', nodeId), memberIn(services, 'from', from)];
   if (target === source) throw badArgument('from', 'it is the node that is to be rebuilt');
   const limits = limitsOf(services, options, rebuildMsMax);
+  // The target may lead, and could not hand over to a replica in doubt.
+  if (peerHas(services.peers, source, 'outcomes') || source === services.settings.nodeId)
+    await callPeer(services.peers, source, { topic: trustTopic, request: partitionId, limits });
   for (let isRenewing = false; ; isRenewing = true) {
     const request = {
       partitionId,
@@ -96,7 +104,7 @@ export async function rebuild(
 
 function upgradeNeeded(peer: NodeId): KommanderError {
   return new KommanderError(
-    `"${peer}" runs an earlier free, which cannot rebuild a replica; upgrade it first`,
+    `"${peer}" runs an earlier release, which cannot rebuild a replica; upgrade it first`,
     { code: 'UPGRADE_NEEDED', details: { peer } },
   );
 }
@@ -127,6 +135,7 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex, Services> = {
 export async function rebuildFrom(
   services: Services,
   { partitionId, from, timeoutMs, isRenewing }: RebuildRequest,
+  prepare?: Preparing,
 ): Promise<LogIndex> {
   const partition = partitionOf(services.replicas, partitionId);
   if (services.rebuilding.has(partitionId)) throw busy(partition, 'it is being rebuilt already');
@@ -135,7 +144,7 @@ export async function rebuildFrom(
   const timer = services.settings.clock.setTimer(timeoutMs, () => ending.abort());
   services.rebuilding.add(partitionId);
   try {
-    const work = { services, partition, from, signal: ending.signal };
+    const work = { services, partition, from, signal: ending.signal, prepare };
     if (isRenewing) await writeCheckpoint(work);
     return await rebuildHere(work);
   } finally {
@@ -252,6 +261,7 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
 async function installCopy(work: Work, copy: CopiedState): Promise<void> {
   const { services, partition, from } = work;
   await partition.snapshots.taking;
+  if (work.prepare !== undefined) await work.prepare();
   checkRebuildable(services, partition, from);
   checkFollowing(work);
   if (partition.ranging.applied.version !== copy.range?.version)
@@ -261,7 +271,7 @@ async function installCopy(work: Work, copy: CopiedState): Promise<void> {
   await replaceByCopy(services.replicas, partition, copy);
 }
 
-function busy({ id: partitionId }: Partition, reason: string): KommanderError {
+export function busy({ id: partitionId }: Partition, reason: string): KommanderError {
   return new KommanderError(
     `the replica of partition ${partitionId} was not rebuilt: ${reason}; try again later`,
     { code: 'PARTITION_BUSY', details: { partitionId, reason } },

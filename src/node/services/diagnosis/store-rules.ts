@@ -1,21 +1,42 @@
-// The troubles of the databases of services, and the findings about them. They travel in a call of
-// their own, because releases have fixed the format of the other facts.
+// The troubles of the databases of services, the replicas in doubt, and the findings about them.
+// They travel in a call of their own, because releases have fixed the format of the other facts.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { hasOtherVoter, isDamaged } from '../../replica/index.ts';
+import { doubtText, hasOtherVoter, isDamaged, trustedSources } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText } from '../../shared/index.ts';
-import { healingLimits, troubledHere } from '../comparison/healing.ts';
+import { doubtedHere, healingLimits, troubledHere } from '../comparison/healing.ts';
 import type { Services } from '../state/context.ts';
 import type { Facts, StoreReport } from './facts.ts';
 import { about, partitionsText } from './partition-rules.ts';
 import { reportedPartitionsMax } from './state-report.ts';
 
 export function storeReports(services: Services): StoreReport[] {
+  return [...troubleReports(services), ...doubtReports(services)].slice(0, reportedPartitionsMax);
+}
+
+function doubtReports(services: Services): StoreReport[] {
+  return doubtedHere(services).flatMap((partition) => {
+    const doubt = partition.outcomes?.doubt;
+    if (doubt?.isChecked !== true) return [];
+    const { count = 0, failure } = services.healings.get(partition.id) ?? {};
+    const isRebuilt = trustedSources(services.replicas, partition).length > 0;
+    return {
+      partitionId: partition.id,
+      kind: 'doubted',
+      message: messageText(`in partition ${partition.id}, ${doubtText(doubt)}`),
+      hasPeers: true,
+      isGivenUp: !isRebuilt || count >= healingLimits.attemptsMax,
+      failure: failure && messageText(failure),
+    };
+  });
+}
+
+function troubleReports(services: Services): StoreReport[] {
   return troubledHere(services)
     .slice(0, reportedPartitionsMax)
     .map((partition) => {
@@ -76,6 +97,16 @@ function findingOf(nodeId: NodeId, reports: readonly StoreReport[]): Finding | [
         severity: 'critical',
         summary: `${subject} is damaged`,
         nextStep: damageStep(nodeId, first),
+      };
+    case 'doubted':
+      return {
+        ...shared,
+        cause: 'replica-in-doubt',
+        severity: 'critical',
+        summary: `the replica of ${partitionsText(ids)} on node ${nodeId} is in doubt, and neither answers nor leads`,
+        nextStep: first.isGivenUp
+          ? `Deploy the same code of this version on all nodes. Then choose the replica that has what callers were given, and run \`${rebuildCommand(first.partitionId, nodeId)}\`.`
+          : 'The node takes the state of the majority by itself. Deploy the same code of this version on all nodes, or it will differ again.',
       };
     case 'full':
       return {

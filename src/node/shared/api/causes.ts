@@ -17,6 +17,7 @@ export const findingCauses = [
   'memory-full',
   'replica-stopped',
   'database-damaged',
+  'replica-in-doubt',
   'replicas-differ',
   'node-starting',
   'cluster-forming',

@@ -272,4 +272,9 @@ export interface NodeOptions {
    * being asked. Default: `true`.
    */
   readonly compareReplicas?: boolean;
+  /**
+   * Whether a [replica in doubt](docs/operate/troubleshooting.md#a-replica-is-in-doubt) on this
+   * node takes the state of a majority that has what callers were given. Default: `true`.
+   */
+  readonly rebuildReplicas?: boolean;
 }

@@ -21,7 +21,8 @@ export type FeatureName =
   | 'groups'
   | 'services'
   | 'journals'
-  | 'skips';
+  | 'skips'
+  | 'outcomes';
 
 /** A member that keeps the cluster from using a feature. */
 export interface FeatureObstacle {

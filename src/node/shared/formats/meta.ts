@@ -41,6 +41,8 @@ export const metaKeys = {
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */
   stops: 'stops',
+  /** The replicas that are in doubt (`comparison/stored-doubts.ts`). */
+  doubts: 'doubts',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */

@@ -42,7 +42,8 @@ export function checkComparisonEvent(world: World, life: Life, event: ObservedEv
   const { name, level, fields } = event;
   const { nodeId } = life.seat;
   const partitionId = Number(fields.partitionId);
-  if (name === 'digest-failed' || (name === 'comparison-failed' && level === 'error')) {
+  const isOfComparing = name === 'comparison-failed' || name === 'outcomes-not-compared';
+  if (name === 'digest-failed' || (isOfComparing && level === 'error')) {
     const { error } = fields;
     const what = `${nodeId}: ${error instanceof Error ? error.stack : JSON.stringify(error)}`;
     world.violation ??= new ViolationError('Every replica gives its digest', what, partitionId);

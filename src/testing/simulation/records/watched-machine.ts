@@ -169,13 +169,13 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     const outcome = (onDisk ?? inner).apply(entries);
     const delayMs = options.delayMs();
     if (delayMs === 0 && !(outcome instanceof Promise)) {
-      noteResults(order, entries, outcome);
+      if (!options.isAltered()) noteResults(order, entries, outcome);
       checkInvariant();
       return outcome;
     }
     return (async () => {
       const results = await outcome;
-      noteResults(order, entries, results);
+      if (!options.isAltered()) noteResults(order, entries, results);
       checkInvariant();
       if (delayMs > 0) await pause(delayMs);
       return results;

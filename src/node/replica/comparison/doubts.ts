@@ -1,0 +1,263 @@
+// The life of a replica's doubt about its own state. A difference of outcomes raises it, and a
+// comparison of states ends it if that was harmless. While the rules (`judging.ts`) fence the
+// replica, it keeps its log and its vote and applies entries, but leaves its callers and the
+// leadership to others.
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { listed } from '../../../base/wording.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { successors } from '../../../raft/raft.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { nodesOf } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { transferTo } from '../leadership/handing-over.ts';
+import { callLeader } from '../leadership/leader-calls.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import { settleReads } from '../reads/reads.ts';
+import { isLeading } from '../replicas.ts';
+import { comparisonsOf } from '../state/comparison.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Difference, Doubt, Outcomes } from '../state/outcomes.ts';
+import { isRunning, type Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+import { compareTopic, verifyMsMax } from './comparing.ts';
+import { areAllAlone, type Circle, isOverruled, isWorse, judge, sourcesOf } from './judging.ts';
+import { smallMsMax } from './schedule.ts';
+import { outcomeAt } from './trail.ts';
+import { replicaNodes } from './verdicts.ts';
+
+/** The pause after a comparison doubles, and keeps comparisons within 2 % of the time. */
+const askPause = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
+
+/** A difference from the outcome of one peer. */
+export interface Evidence {
+  readonly difference: Difference;
+  readonly index: LogIndex;
+  readonly witness: NodeId;
+  readonly isTold: boolean;
+}
+
+/** Takes the worst difference in a peer's outcomes. `reviewDoubt` must follow. */
+export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: Evidence): void {
+  const { difference, index, witness, isTold } = evidence;
+  const outcomes = partition.outcomes as Outcomes;
+  const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
+  outcomes.isErratic =
+    verdict !== undefined &&
+    (outcomes.isErratic || areAllAlone(verdict.groups, circleOf(replicas, partition)));
+  if (outcomes.isErratic && difference !== 'misfit') return;
+  const former = outcomes.doubt;
+  // The leader alone has the states compared, so that the difference is reported.
+  if (difference === 'untold' && (former || verdict || !isLeading(replicas, partition))) return;
+  let doubt = former;
+  if (doubt === undefined || isWorse(difference, doubt.difference)) {
+    const kept = former?.difference === 'untold' ? undefined : former;
+    doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
+    for (const each of kept?.witnesses ?? []) doubt.witnesses.add(each);
+    doubt.isFenced = kept?.isFenced ?? false;
+    doubt.isLogged = kept?.isLogged ?? false;
+    doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
+    if (isWorse(difference, outcomes.harmless)) outcomes.askAtMs = Number.NEGATIVE_INFINITY;
+    outcomes.doubt = doubt;
+    replicas.outcomes.doubted.add(partition);
+  }
+  const isNews = !doubt.witnesses.has(witness) || doubt !== former || (isTold && !doubt.isTold);
+  replicas.outcomes.isUnstored ||= isNews && doubt.isFenced;
+  doubt.witnesses.add(witness);
+  doubt.isTold ||= isTold;
+  doubt.isStale = true;
+  doubt.lastIndex = partition.applying.lastApplied;
+}
+
+export function newDoubt(
+  replicas: Replicas,
+  given: Pick<Doubt, 'difference' | 'index' | 'sinceIndex'>,
+): Doubt {
+  return {
+    ...given,
+    lastIndex: given.sinceIndex,
+    sinceMs: nowMs(replicas),
+    witnesses: new Set(),
+    isTold: false,
+    outcomes: new Map(),
+    groups: undefined,
+    isChecked: false,
+    isStale: true,
+    askCount: 0,
+    isFenced: false,
+    isLogged: false,
+  };
+}
+
+/** Applies the rules to what is known now. Called at every tick, and when a peer has answered. */
+export function reviewDoubt(replicas: Replicas, partition: Partition): void {
+  const { outcomes } = partition;
+  const doubt = outcomes?.doubt;
+  if (outcomes === undefined || doubt === undefined || partition.stopped !== undefined) return;
+  if (replicas.partitions.get(partition.id) !== partition || !isRunning(partition))
+    return forgetOutcomes(replicas, partition);
+  const circle = circleOf(replicas, partition);
+  takeVerdict(replicas, partition, doubt);
+  for (const witness of doubt.witnesses)
+    if (!circle.members.includes(witness) || isOverruled(outcomes, doubt, { ...circle, witness }))
+      doubt.witnesses.delete(witness);
+  const ageMs = nowMs(replicas) - doubt.sinceMs;
+  const ruling =
+    doubt.witnesses.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...circle, ageMs });
+  if (ruling === 'dropped') return endDoubt(replicas, partition);
+  if (doubt.isStale && !outcomes.isAsking && nowMs(replicas) >= outcomes.askAtMs)
+    void compareStates(replicas, partition, doubt);
+  setFenced(replicas, partition, { doubt, isFenced: ruling === 'fenced' });
+  if (!doubt.isFenced) return;
+  handOver(replicas, partition, doubt);
+  if (doubt.isLogged || !doubt.isChecked) return;
+  doubt.isLogged = true;
+  const fields = { partitionId: partition.id, index: doubt.index, reason: doubtText(doubt) };
+  observeMassEvent(replicas, { level: 'error', name: 'replica-in-doubt', fields });
+}
+
+/** Called when the state is replaced, about which the outcomes so far say nothing. */
+export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
+  endDoubt(replicas, partition);
+  partition.outcomes = undefined;
+}
+
+/** The peers from which this replica may be rebuilt without an operator. */
+export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
+  const { outcomes } = partition;
+  if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
+  return sourcesOf(outcomes, circleOf(replicas, partition));
+}
+
+export function doubtText({ difference, index, witnesses }: Doubt): string {
+  const others = listed([...witnesses].sort());
+  const how: Readonly<Record<Difference, string>> = {
+    untold: `had another outcome here than on ${others}`,
+    unconfirmed: `has a statement that does not fit here, and the state differs from that on ${others}`,
+    result: `had another result here than its caller got from ${others}`,
+    effects: `had other events, timers, rows or another refusal here than on ${others}`,
+    surplus: `was refused to its caller by ${others}, but not here`,
+    lacking: `failed here, but succeeded on ${others}`,
+    misfit: `has a statement that fits the tables or the SQLite of ${others}, but not those here`,
+  };
+  return `the command of entry ${index} ${how[difference]}`;
+}
+
+/** For what must not start from a replica in doubt. */
+export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
+  const reason = `its replica on "${nodeId}" is in doubt, because a command had another outcome there`;
+  return new KommanderError(
+    `partition ${partitionId} is not ready: ${reason}; try again when it is rebuilt, and see explain()`,
+    { code: 'PARTITION_BUSY', details: { partitionId, reason } },
+  );
+}
+
+function circleOf(replicas: Replicas, partition: Partition): Circle {
+  return {
+    nodeId: replicas.settings.nodeId,
+    members: replicaNodes(replicas, partition),
+    voters: nodesOf(replicas.peers, partition.raft.confState.voters),
+  };
+}
+
+/** Learns from the last comparison of states, whoever has asked for it. */
+function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
+  const outcomes = partition.outcomes as Outcomes;
+  const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
+  const own = groups.find((group) => group.includes(replicas.settings.nodeId));
+  if (own === undefined || index < doubt.sinceIndex) return;
+  const compared = groups.flat();
+  const equals = own.filter((nodeId) => doubt.witnesses.has(nodeId));
+  if (equals.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
+    outcomes.harmless = doubt.difference;
+  // Equal states say nothing about a difference that came after them.
+  if (equals.length > 0 && index < doubt.lastIndex) {
+    doubt.isChecked = doubt.groups !== undefined;
+    return;
+  }
+  for (const nodeId of own) {
+    doubt.witnesses.delete(nodeId);
+    outcomes.contradicted.delete(nodeId);
+  }
+  const hasWitness = compared.some((nodeId) => doubt.witnesses.has(nodeId));
+  if (!hasWitness || compared.length < (doubt.groups?.flat().length ?? 0)) return;
+  // The doubt must outlast the removal of a witness whose state others have too.
+  for (const group of groups)
+    if (group.some((nodeId) => doubt.witnesses.has(nodeId)))
+      for (const nodeId of group) doubt.witnesses.add(nodeId);
+  doubt.groups = groups;
+  doubt.isChecked = true;
+}
+
+/** Has the leader compare the states. Never rejects. */
+async function compareStates(
+  replicas: Replicas,
+  partition: Partition,
+  doubt: Doubt,
+): Promise<void> {
+  const outcomes = partition.outcomes as Outcomes;
+  const known = comparisonsOf(replicas.comparisons, partition.id);
+  const ask = (isOnlyIfSmall: boolean): Promise<unknown> => {
+    const timeoutMs = isOnlyIfSmall ? smallMsMax : verifyMsMax;
+    const request = { partitionId: partition.id, timeoutMs, isOnlyIfSmall };
+    const limits = limitsIn(replicas, timeoutMs);
+    return callLeader(replicas, partition, { topic: compareTopic, request, limits });
+  };
+  const { firstMs, doubledMsMax, factor, msMax } = askPause;
+  const startMs = nowMs(replicas);
+  let pauseMs = Math.min(doubledMsMax, firstMs * 2 ** doubt.askCount++);
+  outcomes.isAsking = true;
+  doubt.isStale = false;
+  try {
+    if (!known.isLarge) await ask(true);
+    // A large state is read once for a doubt, and otherwise at its checkpoints.
+    if (known.isLarge && doubt.groups === undefined) await ask(false);
+    doubt.isChecked = true;
+    pauseMs = Math.max(pauseMs, Math.min(msMax, factor * (nowMs(replicas) - startMs)));
+  } catch (error) {
+    doubt.isStale = true;
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    const fields = { partitionId: partition.id, error };
+    replicas.observe({ level, name: 'comparison-failed', fields });
+  }
+  outcomes.isAsking = false;
+  if (outcomes.doubt === doubt || outcomes.doubt === undefined)
+    outcomes.askAtMs = nowMs(replicas) + pauseMs;
+  if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
+  // The witness may have been out of reach.
+  if (doubt.groups === undefined && !known.isLarge) doubt.isStale = true;
+}
+
+export function endDoubt(replicas: Replicas, partition: Partition): void {
+  const { outcomes } = partition;
+  const doubt = outcomes?.doubt;
+  if (outcomes === undefined || doubt === undefined) return;
+  setFenced(replicas, partition, { doubt, isFenced: false });
+  outcomes.doubt = undefined;
+  replicas.outcomes.doubted.delete(partition);
+  const fields = { partitionId: partition.id };
+  if (doubt.isLogged) observeMassEvent(replicas, { level: 'info', name: 'doubt-ended', fields });
+}
+
+function setFenced(
+  replicas: Replicas,
+  partition: Partition,
+  { doubt, isFenced }: { readonly doubt: Doubt; readonly isFenced: boolean },
+): void {
+  if (doubt.isFenced === isFenced) return;
+  doubt.isFenced = isFenced;
+  replicas.outcomes.isUnstored = true;
+  if (isFenced || replicas.partitions.get(partition.id) !== partition) return;
+  settleReads(partition);
+  markDirty(replicas, partition);
+}
+
+/** A replica in doubt may still win an election: if only its log is complete, no other could. */
+function handOver(replicas: Replicas, partition: Partition, { witnesses }: Doubt): void {
+  const { raft, outcomes } = partition;
+  if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;
+  const nodeOf = (id: number): NodeId => replicas.peers.nodeIds.get(id) ?? '';
+  const trusted = successors(raft).filter((id) => outcomes?.weights.has(nodeOf(id)) !== true);
+  const successor = trusted.find((id) => witnesses.has(nodeOf(id))) ?? trusted[0];
+  if (successor !== undefined) transferTo(replicas, partition, successor);
+}

@@ -1,0 +1,224 @@
+// A replica that has applied commands asks each peer for its outcomes of them, and judges only
+// itself. So a replica that catches up or replays is compared too, and no leader is needed. One
+// call to a peer serves all partitions, wakes none, and ends when nothing is new.
+
+import { block, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, hasContact, peerHas, peerLacks, takesCalls } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Exchange, Outcomes } from '../state/outcomes.ts';
+import { isRunning, isUnusable, type Partition } from '../state/partition.ts';
+import { reviewDoubt } from './doubts.ts';
+import { type Answer, type Question, takeAnswer } from './peer-outcomes.ts';
+import { doubtFacts, factsOf, storeDoubts } from './stored-doubts.ts';
+import { hasOutcomes, outcomeAt, recordOutcomes, type Stretch, stretchesOf } from './trail.ts';
+import { replicaNodes } from './verdicts.ts';
+
+export const exchangeLimits = {
+  pauseMs: 200,
+  /** Of one call. If more is due, the next call follows at once. */
+  partitionsMax: 1_024,
+  bytesMax: 262_144,
+} as const;
+
+export const outcomesTopic: Topic<readonly Question[], readonly Answer[], Replicas> = {
+  name: 'comparison.outcomes',
+  room: 'comparison',
+  isReadOnly: true,
+  request: list(
+    record<Question>({
+      partitionId: whole,
+      afterIndex: whole,
+      throughIndex: whole,
+      doubtIndex: optional(whole),
+    }),
+    exchangeLimits.partitionsMax,
+  ),
+  response: list(
+    record<Answer>({
+      partitionId: whole,
+      throughIndex: whole,
+      stretches: list(record<Stretch>({ fromIndex: whole, bytes: block }), exchangeLimits.bytesMax),
+      doubtedOutcome: optional(text),
+      doubt: optional(doubtFacts),
+      isChecked: flag,
+    }),
+    exchangeLimits.partitionsMax,
+  ),
+  answer(replicas, questions, from) {
+    const room = { bytes: exchangeLimits.bytesMax };
+    return questions.flatMap((question) => {
+      const partition = replicas.partitions.get(question.partitionId);
+      if (partition === undefined) return [];
+      const answer = answerOf(replicas, partition, { question, room });
+      partition.outcomes?.fetchedIndexes.set(from, answer.throughIndex);
+      return answer;
+    });
+  },
+};
+
+function answerOf(
+  replicas: Replicas,
+  partition: Partition,
+  { question, room }: { readonly question: Question; readonly room: { bytes: number } },
+): Answer {
+  const { partitionId, afterIndex, doubtIndex } = question;
+  const { trail = [], doubt } = partition.outcomes ?? {};
+  const isMute =
+    partition.stopped !== undefined || isUnusable(partition) || !hasOutcomes(partition);
+  let throughIndex = Math.min(
+    question.throughIndex,
+    isMute ? Infinity : partition.applying.machineIndex,
+  );
+  const stretches: Stretch[] = [];
+  for (const stretch of stretchesOf(trail, { afterIndex, throughIndex })) {
+    if (room.bytes <= 0) {
+      throughIndex = stretch.fromIndex - 1;
+      break;
+    }
+    room.bytes -= stretch.bytes.byteLength;
+    stretches.push(stretch);
+  }
+  return {
+    partitionId,
+    throughIndex,
+    stretches,
+    doubtedOutcome: doubtIndex === undefined ? undefined : outcomeAt(trail, doubtIndex),
+    doubt: doubt?.isFenced ? factsOf(replicas, doubt) : undefined,
+    isChecked: doubt?.isChecked === true,
+  };
+}
+
+/** Called when the machine has applied entries, before their callers are answered. */
+export function noteOutcomes(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): void {
+  const hasMisfit = recordOutcomes(replicas, partition, entries);
+  // A statement that does not fit is most likely this replica's fault, so it does not wait.
+  if (hasMisfit) replicas.outcomes.exchangeAtMs = Number.NEGATIVE_INFINITY;
+}
+
+/** Called at every tick. */
+export function tickOutcomes(replicas: Replicas): void {
+  const { outcomes: all, node } = replicas;
+  if (node.state === 'running') {
+    for (const partition of all.doubted) reviewDoubt(replicas, partition);
+    if (nowMs(replicas) >= all.exchangeAtMs) {
+      all.exchangeAtMs = nowMs(replicas) + exchangeLimits.pauseMs;
+      distribute(replicas);
+      for (const [peer, exchange] of all.exchanges) void begin(replicas, peer, exchange);
+    }
+  }
+  storeDoubts(replicas);
+}
+
+/** Compares what this node has applied so far with the peers that answer. Never rejects. */
+export async function exchangeNow(replicas: Replicas): Promise<void> {
+  distribute(replicas);
+  const exchanging = [...replicas.outcomes.exchanges].map(async ([peer, exchange]) => {
+    if (!hasContact(replicas.peers, peer)) return;
+    if (exchange.running !== undefined) await exchange.running;
+    await begin(replicas, peer, exchange);
+  });
+  await Promise.all(exchanging);
+}
+
+/** A replica in doubt keeps asking, because it must know whether its peers are in doubt too. */
+function distribute(replicas: Replicas): void {
+  const { changed, doubted, exchanges } = replicas.outcomes;
+  for (const peer of exchanges.keys())
+    if (!replicas.peers.replicaIds.has(peer)) exchanges.delete(peer);
+  for (const partition of [...changed, ...doubted]) {
+    for (const peer of replicaNodes(replicas, partition)) {
+      if (peer === replicas.settings.nodeId || peerLacks(replicas.peers, peer, 'outcomes'))
+        continue;
+      const exchange = exchanges.get(peer) ?? { due: new Set(), running: undefined };
+      exchange.due.add(partition);
+      exchanges.set(peer, exchange);
+    }
+  }
+  changed.clear();
+}
+
+function begin(
+  replicas: Replicas,
+  peer: NodeId,
+  exchange: Exchange<Partition>,
+): Promise<void> | undefined {
+  const { peers } = replicas;
+  if (exchange.due.size > 0 && takesCalls(peers, peer) && peerHas(peers, peer, 'outcomes'))
+    exchange.running ??= exchangeWith(replicas, peer, exchange.due).finally(() => {
+      exchange.running = undefined;
+    });
+  return exchange.running;
+}
+
+/** A partition, with the last outcome that it had when the exchange began. */
+interface Subject {
+  readonly partition: Partition;
+  readonly outcomes: Outcomes;
+  readonly throughIndex: LogIndex;
+}
+
+/** Asks about each due partition until the peer has nothing more at present. Never rejects. */
+async function exchangeWith(replicas: Replicas, peer: NodeId, due: Set<Partition>): Promise<void> {
+  const waiting = [...due].flatMap((partition): Subject | [] => {
+    const isShared =
+      replicas.partitions.get(partition.id) === partition &&
+      isRunning(partition) &&
+      replicaNodes(replicas, partition).includes(peer);
+    const { outcomes } = partition;
+    if (isShared && outcomes) return { partition, outcomes, throughIndex: outcomes.lastIndex };
+    due.delete(partition);
+    return [];
+  });
+  try {
+    while (waiting.length > 0) {
+      const asked = waiting.splice(0, exchangeLimits.partitionsMax);
+      const isCut = await ask(replicas, peer, asked);
+      for (const item of asked) {
+        const comparedIndex = item.outcomes.comparedIndexes.get(peer) ?? -1;
+        if (item.partition.outcomes !== item.outcomes) continue;
+        if (comparedIndex >= item.outcomes.lastIndex) due.delete(item.partition);
+        else if (isCut && comparedIndex < item.throughIndex) waiting.push(item);
+      }
+    }
+  } catch (error) {
+    // What is due stays so.
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    replicas.observe({ level, name: 'outcomes-not-compared', fields: { peer, error } });
+  }
+  storeDoubts(replicas);
+}
+
+/** @returns whether the answer has reached its limit */
+async function ask(replicas: Replicas, peer: NodeId, asked: readonly Subject[]): Promise<boolean> {
+  const request = asked.map(({ partition, outcomes, throughIndex }) => ({
+    partitionId: partition.id,
+    afterIndex: Math.max(
+      outcomes.comparedIndexes.get(peer) ?? 0,
+      (outcomes.trail[0]?.fromIndex ?? 1) - 1,
+    ),
+    throughIndex,
+    doubtIndex: outcomes.doubt?.index,
+  }));
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  const answers = await callPeer(replicas.peers, peer, { topic: outcomesTopic, request, limits });
+  const byId = new Map(answers.map((answer) => [answer.partitionId, answer]));
+  let byteCount = 0;
+  for (const [at, { partition, outcomes }] of asked.entries()) {
+    const answer = byId.get(partition.id);
+    // A snapshot may have replaced the state meanwhile.
+    if (answer === undefined || partition.outcomes !== outcomes) continue;
+    takeAnswer(replicas, partition, { peer, question: request[at] as Question, answer });
+    for (const { bytes } of answer.stretches) byteCount += bytes.byteLength;
+  }
+  return byteCount >= exchangeLimits.bytesMax;
+}

@@ -1,0 +1,117 @@
+// Compares what a peer has told of its outcomes with this replica's, and raises the doubts that
+// follow.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { markBits, statuses } from '../../../typed/service/outcome-hashes.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Outcomes } from '../state/outcomes.ts';
+import type { Partition } from '../state/partition.ts';
+import { type Evidence, raiseDoubt, reviewDoubt } from './doubts.ts';
+import { differenceOf, isBinding, isWorse, weightOf } from './judging.ts';
+import type { DoubtFacts } from './stored-doubts.ts';
+import {
+  isToldSuccess,
+  outcomeAt,
+  outcomeBytes,
+  outcomeIn,
+  type Stretch,
+  stretchesOf,
+  viewOf,
+} from './trail.ts';
+
+export interface Question {
+  readonly partitionId: PartitionId;
+  readonly afterIndex: LogIndex;
+  readonly throughIndex: LogIndex;
+  /** The command of the asking replica's doubt. */
+  readonly doubtIndex: LogIndex | undefined;
+}
+
+export interface Answer {
+  readonly partitionId: PartitionId;
+  /** The peer has no further outcomes up to this index, and will get none. */
+  readonly throughIndex: LogIndex;
+  readonly stretches: readonly Stretch[];
+  /** The peer's outcome at `doubtIndex`. */
+  readonly doubtedOutcome: string | undefined;
+  /** Present if the peer is fenced itself. */
+  readonly doubt: DoubtFacts | undefined;
+  /** Whether a comparison of states has left that doubt standing. */
+  readonly isChecked: boolean;
+}
+
+interface Reply {
+  readonly peer: NodeId;
+  readonly question: Question;
+  readonly answer: Answer;
+}
+
+export function takeAnswer(replicas: Replicas, partition: Partition, reply: Reply): void {
+  const { peer, question, answer } = reply;
+  const outcomes = partition.outcomes as Outcomes;
+  const { comparedIndexes, weights, contradicted } = outcomes;
+  const wasContradicted = contradicted.has(peer);
+  comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
+  if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
+  else weights.delete(peer);
+  for (const evidence of [worstDifference(outcomes, reply), ...indirectEvidence(outcomes, reply)])
+    if (evidence !== undefined && evidence.witness !== replicas.settings.nodeId)
+      raiseDoubt(replicas, partition, evidence);
+  const { doubt } = outcomes;
+  if (doubt === undefined) return;
+  replicas.outcomes.isUnstored ||= doubt.isFenced && !wasContradicted && contradicted.has(peer);
+  const outcome =
+    doubt.index === question.doubtIndex
+      ? answer.doubtedOutcome
+      : outcomeIn(answer.stretches, doubt.index);
+  if (outcome !== undefined && !doubt.outcomes.has(peer)) {
+    doubt.outcomes.set(peer, outcome);
+    doubt.isStale ||= doubt.groups?.flat().includes(peer) === false;
+  }
+  reviewDoubt(replicas, partition);
+}
+
+/** A witness forgets its outcomes when it restarts, which is what a deployment does to it. */
+function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
+  const { peer, question, answer } = reply;
+  const { doubt, stretches } = answer;
+  const isNew = (index: LogIndex): boolean =>
+    question.afterIndex < index && index <= answer.throughIndex;
+  if (doubt !== undefined && isNew(doubt.index) && outcomeAt(trail, doubt.index) === doubt.outcome)
+    return doubt.witnesses.map((witness) => ({ ...doubt, witness }));
+  if (!isNew(misfitIndex) || outcomeIn(stretches, misfitIndex) !== undefined) return [];
+  return [{ difference: 'unconfirmed', index: misfitIndex, witness: peer, isTold: false }];
+}
+
+/** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
+function worstDifference(outcomes: Outcomes, { peer, answer }: Reply): Evidence | undefined {
+  let worst: Evidence | undefined;
+  for (const theirs of answer.stretches) {
+    const peerView = viewOf(theirs);
+    const afterIndex = theirs.fromIndex - 1;
+    const throughIndex = afterIndex + Math.floor(peerView.byteLength / outcomeBytes);
+    for (const own of stretchesOf(outcomes.trail, { afterIndex, throughIndex })) {
+      const view = viewOf(own);
+      const shift = (own.fromIndex - theirs.fromIndex) * outcomeBytes;
+      for (let offset = 0; offset < view.byteLength; offset += outcomeBytes) {
+        const mark = view.getInt32(offset, true);
+        const peerMark = peerView.getInt32(shift + offset, true);
+        const isSame =
+          ((mark ^ peerMark) & ~(markBits.told | markBits.misfit)) === 0 &&
+          view.getInt32(offset + 4, true) === peerView.getInt32(shift + offset + 4, true);
+        if (isSame || peerMark === statuses.unknown) continue;
+        if (isToldSuccess(mark)) outcomes.contradicted.add(peer);
+        const difference = differenceOf(mark, peerMark);
+        if (difference === undefined) continue;
+        const isTold = isBinding(peerMark);
+        const index = own.fromIndex + offset / outcomeBytes;
+        const isFirstTold = difference === worst?.difference && isTold && !worst.isTold;
+        if (isFirstTold || isWorse(difference, worst?.difference))
+          worst = { difference, index, witness: peer, isTold };
+      }
+    }
+  }
+  return worst;
+}

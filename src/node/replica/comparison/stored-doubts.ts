@@ -1,0 +1,103 @@
+// Stores the doubts of fenced replicas: a restart keeps a wrong state, but not the outcomes that
+// have shown it.
+
+import {
+  type Codec,
+  choice,
+  decode,
+  encode,
+  flag,
+  list,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { partitionIdMax } from '../../../cluster/hash-ranges.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { decodeMetadata, metaKeys } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { type Doubt, differences, newOutcomes } from '../state/outcomes.ts';
+import { storeMeta } from '../storage/queue.ts';
+import { scheduleTurn } from '../turns.ts';
+import { newDoubt } from './doubts.ts';
+import { hasOutcomes } from './trail.ts';
+
+/** What a fenced replica stores of its doubt, and tells its peers. */
+export interface DoubtFacts extends Pick<Doubt, 'difference' | 'index' | 'isTold'> {
+  readonly witnesses: readonly NodeId[];
+  /** Its own outcome of the command. */
+  readonly outcome: string;
+}
+
+interface StoredDoubt extends Pick<Doubt, 'sinceIndex'> {
+  readonly partitionId: PartitionId;
+  readonly facts: DoubtFacts;
+  readonly contradicted: readonly NodeId[];
+}
+
+export const doubtFacts: Codec<DoubtFacts> = record<DoubtFacts>({
+  difference: choice(differences),
+  index: whole,
+  isTold: flag,
+  witnesses: list(text, memberCountMax),
+  outcome: text,
+});
+
+export const doubtsCodec: Codec<readonly StoredDoubt[]> = list(
+  record<StoredDoubt>({
+    partitionId: whole,
+    sinceIndex: whole,
+    facts: doubtFacts,
+    contradicted: list(text, memberCountMax),
+  }),
+  partitionIdMax,
+);
+
+export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
+  const { difference, index, isTold, witnesses, outcomes } = doubt;
+  const outcome = outcomes.get(settings.nodeId) ?? '';
+  return { difference, index, isTold, witnesses: [...witnesses], outcome };
+}
+
+/** Does nothing unless a fence has changed. */
+export function storeDoubts(replicas: Replicas): void {
+  if (!replicas.outcomes.isUnstored) return;
+  replicas.outcomes.isUnstored = false;
+  const stored = [...replicas.outcomes.doubted].flatMap(({ id: partitionId, outcomes }) => {
+    if (outcomes?.doubt?.isFenced !== true) return [];
+    const { doubt } = outcomes;
+    const contradicted = [...outcomes.contradicted].slice(-memberCountMax);
+    return {
+      partitionId,
+      sinceIndex: doubt.sinceIndex,
+      facts: factsOf(replicas, doubt),
+      contradicted,
+    };
+  });
+  storeMeta(replicas, metaKeys.doubts, encode(doubtsCodec, stored));
+  scheduleTurn(replicas);
+}
+
+/** Called at the start, and fences the replicas again. @throws WAL_CORRUPT */
+export function resumeDoubts(replicas: Replicas, meta: ReadonlyMap<string, Uint8Array>): void {
+  const bytes = meta.get(metaKeys.doubts);
+  if (bytes === undefined) return;
+  for (const stored of decodeMetadata('the doubts of replicas', () => decode(doubtsCodec, bytes))) {
+    const { partitionId, sinceIndex, contradicted } = stored;
+    const { difference, index, isTold, witnesses, outcome } = stored.facts;
+    const partition = replicas.partitions.get(partitionId);
+    replicas.outcomes.isUnstored = true;
+    if (partition === undefined || !hasOutcomes(partition)) continue;
+    const doubt = {
+      ...newDoubt(replicas, { difference, index, sinceIndex }),
+      witnesses: new Set(witnesses),
+      isTold,
+      isFenced: true,
+    };
+    doubt.outcomes.set(replicas.settings.nodeId, outcome);
+    partition.outcomes = { ...newOutcomes(), contradicted: new Set(contradicted), doubt };
+    replicas.outcomes.doubted.add(partition);
+  }
+}

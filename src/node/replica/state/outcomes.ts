@@ -1,0 +1,149 @@
+// What a node keeps in order to compare the outcomes of commands with its peers. The indexes of
+// commands are original ones (`gaps.ts`). Only doubts are stored.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Verdict } from '../../shared/index.ts';
+
+/**
+ * The outcomes of consecutive indexes: for each its mark and its result's hash, in 32 bits each.
+ * @owner replica/comparison
+ */
+export interface Chunk {
+  readonly fromIndex: LogIndex;
+  count: number;
+  readonly view: DataView;
+  /** The list that has this chunk. */
+  readonly trail: Chunk[];
+}
+
+/** How the outcome of a replica differs from that of a peer, from the mildest to the worst. */
+export const differences = [
+  // No caller is known to have got either outcome.
+  'untold',
+  // A statement could not be prepared here, and the peer no longer knows its own outcome.
+  'unconfirmed',
+  // Only the result differs from the caller's, which may be harmless.
+  'result',
+  // The command had other events, timers or rows, or another refusal.
+  'effects',
+  // The caller got a refusal, and this replica did not refuse.
+  'surplus',
+  // The command has succeeded on the peer, and not here.
+  'lacking',
+  // A statement could not be prepared here, unlike on the peer.
+  'misfit',
+] as const;
+export type Difference = (typeof differences)[number];
+
+/**
+ * The worst difference that a replica has found in itself, until its state is found equal to that
+ * of its witnesses, or is replaced.
+ * @owner replica/comparison
+ */
+export interface Doubt {
+  readonly difference: Difference;
+  /** The command. */
+  readonly index: LogIndex;
+  /** Only a comparison of states at this stored index or later says anything about it. */
+  readonly sinceIndex: LogIndex;
+  /** The stored index that was applied when the last difference was found. */
+  lastIndex: LogIndex;
+  readonly sinceMs: number;
+  /** The peers whose outcomes count against this replica. */
+  readonly witnesses: Set<NodeId>;
+  /** Whether a caller got the outcome of a witness. */
+  isTold: boolean;
+  /** The outcome of the command on each replica that has told it, this one included. */
+  readonly outcomes: Map<NodeId, string>;
+  /** The replicas by their digests, once this one and a witness were compared. */
+  groups: Verdict['groups'] | undefined;
+  /** A comparison of states has ended, with or without `groups`. */
+  isChecked: boolean;
+  /** Another comparison may show something new. */
+  isStale: boolean;
+  askCount: number;
+  /** The replica answers no caller and appends nothing. */
+  isFenced: boolean;
+  isLogged: boolean;
+}
+
+/** @owner replica/comparison */
+export interface Outcomes {
+  /** The latest outcomes, ascending. */
+  readonly trail: Chunk[];
+  /** The last command that has an outcome, and the last success that a caller got from here. */
+  lastIndex: LogIndex;
+  toldIndex: LogIndex;
+  /** The last command with a statement that could not be prepared. */
+  misfitIndex: LogIndex;
+  /** By peer, the index through which its outcomes were compared with these. */
+  readonly comparedIndexes: Map<NodeId, LogIndex>;
+  /** By peer, the index through which it has fetched these outcomes. */
+  readonly fetchedIndexes: Map<NodeId, LogIndex>;
+  /** By peer, how much speaks against it (`weightOf`); absent if nothing does. */
+  readonly weights: Map<NodeId, number>;
+  /** The peers that lack a success which a caller got from here. */
+  readonly contradicted: Set<NodeId>;
+  doubt: Doubt | undefined;
+  isAsking: boolean;
+  /** No comparison of states is asked for before this time on the monotonic clock. */
+  askAtMs: number;
+  /** The worst difference after which the states were found equal. */
+  harmless: Difference | undefined;
+  /** Every replica has a state of its own, so that none is a measure for another. */
+  isErratic: boolean;
+}
+
+/** @owner replica/comparison */
+export interface Exchange<Partition> {
+  /** The partitions about which the peer has yet to be asked. */
+  readonly due: Set<Partition>;
+  /** The call that is under way. It never rejects. */
+  running: Promise<void> | undefined;
+}
+
+/** @owner replica/comparison */
+export interface NodeOutcomes<Partition> {
+  /** The chunks of all trails, oldest first, and their bytes. */
+  readonly chunks: Chunk[];
+  byteCount: number;
+  /** The partitions that have new outcomes since the last exchange. */
+  readonly changed: Set<Partition>;
+  readonly exchanges: Map<NodeId, Exchange<Partition>>;
+  exchangeAtMs: number;
+  /** The partitions that have a `doubt`. */
+  readonly doubted: Set<Partition>;
+  /** The stored doubts are out of date. */
+  isUnstored: boolean;
+}
+
+export function newNodeOutcomes<Partition>(): NodeOutcomes<Partition> {
+  return {
+    chunks: [],
+    byteCount: 0,
+    changed: new Set(),
+    exchanges: new Map(),
+    exchangeAtMs: Number.NEGATIVE_INFINITY,
+    doubted: new Set(),
+    isUnstored: false,
+  };
+}
+
+export function newOutcomes(): Outcomes {
+  return {
+    trail: [],
+    lastIndex: 0,
+    toldIndex: 0,
+    misfitIndex: 0,
+    comparedIndexes: new Map(),
+    fetchedIndexes: new Map(),
+    weights: new Map(),
+    contradicted: new Set(),
+    doubt: undefined,
+    isAsking: false,
+    askAtMs: Number.NEGATIVE_INFINITY,
+    harmless: undefined,
+    isErratic: false,
+  };
+}

@@ -1,0 +1,46 @@
+// Outcomes are compared when the machines run in another thread than their nodes.
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { defineMachine, openNode } from '../../src/index.ts';
+import { freePorts } from '../support/ports.ts';
+
+function counter(isFaulty: boolean) {
+  return defineMachine({
+    initial: () => ({ count: 0 }),
+    commands: { add: (state) => (state.count += isFaulty ? 100 : 1) },
+    queries: { count: (state) => state.count },
+  });
+}
+
+test('a replica in a worker thread takes the state of the majority (slow)', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  await using stack = new AsyncDisposableStack();
+  const members: Record<string, string> = {};
+  const ports = await freePorts(3);
+  for (const [at, nodeId] of ['a', 'b', 'c'].entries()) members[nodeId] = `127.0.0.1:${ports[at]}`;
+  const [sound, faulty] = [counter(false), counter(true)];
+  const rebuilt = Promise.withResolvers<void>();
+  const open = async (nodeId: string) => {
+    const node = await openNode({
+      nodeId,
+      members,
+      listen: members[nodeId] as string,
+      data: join(directory, nodeId),
+      worker: nodeId === 'c',
+      stateMachine: nodeId === 'c' ? faulty : sound,
+      logger: ({ name }) => void (name === 'replica-rebuilt' && rebuilt.resolve()),
+    });
+    return stack.use(node);
+  };
+  const [a, , c] = await Promise.all([open('a'), open('b'), open('c')]);
+  const patience = { timeoutMs: 60_000 };
+  await a.waitForLeader(1, patience);
+  assert.equal(await a.service(sound).add(undefined, patience), 1);
+  await rebuilt.promise;
+  assert.equal(await c.partition(1, faulty).read((state) => state.count, patience), 1);
+});
