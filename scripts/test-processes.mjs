@@ -37,7 +37,7 @@ const reasonsToRunAlone = [
   /\/node-process\.ts'/,
 ];
 /** More would leave a processor without work at the end of a run. */
-const filesPerProcess = 40;
+const filesPerProcess = 60;
 
 /**
  * All test files, from the project's root.

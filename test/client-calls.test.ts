@@ -179,7 +179,7 @@ test(
   },
 );
 
-test('a client may ask any node for a change of members', waiting, async () => {
+test('a client may ask any node for a change of members (slow)', waiting, async () => {
   await using cluster = await openCluster(['a', 'b', 'c']);
   const leader = await must(cluster.nodes[0], 'a runs').waitForLeader(1);
   const [follower, other] = ['a', 'b', 'c'].filter((nodeId) => nodeId !== leader);

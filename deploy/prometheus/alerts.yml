@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: The state of a partition cannot be compared, and perhaps not stored
           description: *explain
-      # The metrics kommander_consumer_* name the consumer.
+      # kommander_consumer_fullness names the consumer.
       - alert: KommanderConsumerStuck
         expr: max by (job, cause, severity) (kommander_findings{cause=~"consumer-stuck|consumer-overtaken"}) > 0
         for: 30s

@@ -112,25 +112,29 @@ test('consul: the token is sent, and without it the failure says so', limits, as
   assert.deepEqual(a.events, []);
 });
 
-test('consul: a token that may not read nodes is told which right it lacks', limits, async () => {
-  for (const [tellsOfFilter, name] of [
-    [true, 'registry-entries-hidden'],
-    [false, 'registry-entry-lost'],
-  ] as const) {
-    await using consul = await startConsul();
-    Object.assign(consul.server, { readsNodes: false, tellsOfFilter });
-    await using a = await announced(consul, 'a');
-    await until(() => a.events.length > 0);
-    assert.equal(a.events[0]?.name, name);
-    assert.match(JSON.stringify(a.events[0]?.fields), /token lacks node:read .*node_prefix/);
-    consul.server.readsNodes = true;
-    await using _b = await announced(consul, 'b');
-    await a.knows({ b: endpointOf('b') });
-    assert.equal(a.events.length, 1, 'it is said once');
-  }
-});
+test(
+  'consul: a token that may not read nodes is told which right it lacks (slow)',
+  limits,
+  async () => {
+    for (const [tellsOfFilter, name] of [
+      [true, 'registry-entries-hidden'],
+      [false, 'registry-entry-lost'],
+    ] as const) {
+      await using consul = await startConsul();
+      Object.assign(consul.server, { readsNodes: false, tellsOfFilter });
+      await using a = await announced(consul, 'a');
+      await until(() => a.events.length > 0);
+      assert.equal(a.events[0]?.name, name);
+      assert.match(JSON.stringify(a.events[0]?.fields), /token lacks node:read .*node_prefix/);
+      consul.server.readsNodes = true;
+      await using _b = await announced(consul, 'b');
+      await a.knows({ b: endpointOf('b') });
+      assert.equal(a.events.length, 1, 'it is said once');
+    }
+  },
+);
 
-test('consul: a refusal says what is missing, and no secret', limits, async () => {
+test('consul: a refusal says what is missing, and no secret (slow)', limits, async () => {
   for (const [status, text, message] of [
     [403, 'Permission denied', /service:write for the service, and node:read/],
     [403, 'ACL not found: t0ken', /ACL not found: …: it does not know the token/],

@@ -181,7 +181,7 @@ test(
 );
 
 test(
-  'dns: a name server that is gone, and a name that is gone, leave the last answer',
+  'dns: a name server that is gone, and a name that is gone, leave the last answer (slow)',
   limits,
   async () => {
     await using names = await startNames([podRecord(0)]);

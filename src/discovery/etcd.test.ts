@@ -115,7 +115,7 @@ test('etcd: a lease that was revoked is replaced by another one', {
   assert.deepEqual(await leases(), []);
 });
 
-test('etcd: renewing a lease writes nothing that wakes the others', {
+test('etcd: renewing a lease writes nothing that wakes the others (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

@@ -328,7 +328,7 @@ test('redis: of several servers the next one is asked when one fails', {
   await until(async () => (await redis.entries()).a === endpointOf('a'));
 });
 
-test('redis: a connection that hangs is left, and another one is made', {
+test('redis: a connection that hangs is left, and another one is made (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

@@ -488,7 +488,7 @@ rule('connections beyond the limit are refused', { inboundSessionsMax: 2 }, asyn
   await c.until(() => c.reachability.at(-1)?.isReachable === true);
 });
 
-test('a process can exit once its transports are closed', { timeout: 20_000 }, async () => {
+test('a process can exit once its transports are closed (slow)', { timeout: 20_000 }, async () => {
   const script = `
     import { grpcTransport } from '${import.meta.resolve('./grpc.ts')}';
     import { systemClock } from '${import.meta.resolve('../time/system-clock.ts')}';

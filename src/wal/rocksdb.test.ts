@@ -468,7 +468,7 @@ test('a store can be closed even if its last mark cannot be written', async () =
   });
 });
 
-test('a log that ends anywhere in its last batch loses that batch and nothing else', async () => {
+test('a log that ends anywhere in its last batch loses that batch and nothing else (slow)', async () => {
   await inDirectory(async (path) => {
     for (const cutBytes of [1, 40, 120]) {
       const directory = await writeAndKill(join(path, `${cutBytes}`), { synced: 10, last: 10 });

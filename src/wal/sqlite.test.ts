@@ -160,7 +160,7 @@ test('reads that come together are answered each for itself, and a write among t
   });
 });
 
-test('a log of more rows than one request asks for is read whole', async () => {
+test('a log of more rows than one request asks for is read whole (slow)', async () => {
   await inDirectory(async (path) => {
     const wal = await opened(path);
     for (let index = 1; index <= 1_200; index++)
@@ -175,7 +175,7 @@ test('a log of more rows than one request asks for is read whole', async () => {
   });
 });
 
-test('a store that is open but idle does not keep its process, nor does a closed one', async () => {
+test('a store that is open but idle does not keep its process, nor does a closed one (slow)', async () => {
   await inDirectory(async (path) => {
     for (const end of ['', 'await wal.close();']) {
       const program = `

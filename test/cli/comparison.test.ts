@@ -50,7 +50,7 @@ test('verify names the replica that differs, and only a confirmed rebuild overwr
   assert.equal((await run('get k --consistency local', odd)).stdout, '0');
 });
 
-test('the routes refuse a wrong body and an unknown partition', async (t) => {
+test('the routes refuse a wrong body and an unknown partition (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 1 });
   for (const [path, body, status] of [
     ['verify', '', 200],

@@ -18,7 +18,7 @@ import { newFolder, scriptedNode } from './support.ts';
 
 const mib = 1_048_576;
 
-test('a server at its quota refuses puts, says so everywhere, stays ready, and takes them again after a delete', async (t) => {
+test('a server at its quota refuses puts, says so everywhere, stays ready, and takes them again after a delete (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 1, quotaBytes: 4_096 });
   const run = (line: string) => runCommand([...line.split(' '), '--url', url]);
   const statusOf = async (method: string, path: string, body: string | null = null) => {

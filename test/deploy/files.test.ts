@@ -82,7 +82,7 @@ test('the option of the image gives the heap three quarters of the memory', asyn
   checkHeap(heapBytes, Math.min(process.constrainedMemory() || totalmem(), totalmem()));
 });
 
-test('the health check of the image passes only while the node is ready', async (t) => {
+test('the health check of the image passes only while the node is ready (slow)', async (t) => {
   const api = await openHttpApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const check = (): Promise<string> =>

@@ -51,7 +51,7 @@ test('by default a node that was cut off comes back in the term that it left, an
   }
 });
 
-test('by default a leader that was cut off gives up, and serves no read meanwhile', async () => {
+test('by default a leader that was cut off gives up, and serves no read meanwhile (slow)', async () => {
   await using cluster = nodeCluster({ settings: byDefault });
   await cluster.openAll();
   await cluster.makeLeader('a');

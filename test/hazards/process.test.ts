@@ -12,7 +12,7 @@ function termOf(cluster: NodeCluster): number {
   return cluster.node('a').status().partitions[1]?.term ?? 0;
 }
 
-test('asking who leads sends nothing and changes nothing, however often', async () => {
+test('asking who leads sends nothing and changes nothing, however often (slow)', async () => {
   /** Every frame of a second, with its time. */
   const traffic = async (poll: (cluster: NodeCluster) => void): Promise<string[]> => {
     await using cluster = nodeCluster({ seed: 3 });
@@ -141,7 +141,7 @@ test('a full queue refuses callers and never Raft: the leader stays and works it
   await cluster.converge();
 });
 
-test('a state machine that never answers holds up its own replica of its own partition only', async () => {
+test('a state machine that never answers holds up its own replica of its own partition only (slow)', async () => {
   await using cluster = nodeCluster({
     partitions: 2,
     machine: (nodeId, partitionId) => ({

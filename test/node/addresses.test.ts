@@ -80,7 +80,7 @@ test('of two addresses of a member the one of its later start counts, whoever pa
   await cluster.until(() => endpointOf('c') === moved, 'a finds c at its committed address again');
 });
 
-test('a member that returns to its first address is found there, without a word about it in its options', async () => {
+test('a member that returns to its first address is found there, without a word about it in its options (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();

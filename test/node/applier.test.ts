@@ -84,7 +84,7 @@ const failures: readonly [string, (entries: readonly CommittedEntry[]) => unknow
   ['resolves with too many results', async (entries) => [...entries, 'one more']],
 ];
 for (const [how, apply] of failures) {
-  test(`a state machine that ${how} stops its replica with the evidence, and nothing is skipped`, async () => {
+  test(`a state machine that ${how} stops its replica with the evidence, and nothing is skipped (slow)`, async () => {
     const errors: NodeEvents['replicationError'][] = [];
     let isBroken = false;
     const calls: number[] = [];
@@ -158,7 +158,7 @@ test('applications may write to partition 0', async () => {
   assert.deepEqual(seen, ['mine']);
 });
 
-test('after a restart what was committed comes as restored, in order, before the node is open', async () => {
+test('after a restart what was committed comes as restored, in order, before the node is open (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -199,7 +199,7 @@ test('after a restart what was committed comes as restored, in order, before the
   assert.equal(cluster.journal('b').given.at(-1)?.restored, false);
 });
 
-test('over crashes no replica is given an entry twice or skips one', async () => {
+test('over crashes no replica is given an entry twice or skips one (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.leader();

@@ -215,7 +215,7 @@ test('whoever comes to lead makes the checkpoint that is due (slow)', async () =
   assert.deepEqual(reported(cluster, leader), [1]);
 });
 
-test('many partitions that are due have their turns two at a time, in order', async () => {
+test('many partitions that are due have their turns two at a time, in order (slow)', async () => {
   const partitions = 9;
   const finish: (() => void)[] = [];
   const taking: number[] = [];
@@ -363,7 +363,7 @@ test('a state machine without snapshot() gets no checkpoints that would be of no
   assert.deepEqual(logOf(cluster, 'a').keptBy, { reason: 'noSnapshot' });
 });
 
-test("partition 0's log does not grow for ever either, and keeps the roster and the partition map", async () => {
+test("partition 0's log does not grow for ever either, and keeps the roster and the partition map (slow)", async () => {
   await using cluster = nodeCluster({
     partitions: 3,
     settings: { checkpointEntries: 20, trailingEntries: 0 },

@@ -38,7 +38,7 @@ async function storedAhead(callerCount: number, { syncMs = 1, isReading = false 
   return aheadCount;
 }
 
-test('a follower stores the next entries before it applies 16, and applies fewer at once', async () => {
+test('a follower stores the next entries before it applies 16, and applies fewer at once (slow)', async () => {
   assert.deepEqual([await storedAhead(16), await storedAhead(15)], [16, 0]);
 });
 

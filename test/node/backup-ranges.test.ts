@@ -132,7 +132,7 @@ for (const [file, count] of [
   ['partition-0.state', 2],
   ['partition-1.state', 1],
 ] as const) {
-  test(`a split and a merge do not disturb a backup whose receiver waits at ${file}`, async (t) => {
+  test(`a split and a merge do not disturb a backup whose receiver waits at ${file} (slow)`, async (t) => {
     await using cluster = await counterCluster({ nodes: 1, partitions: 2 });
     await cluster.countAll('a');
     const backup = await pausedAt(cluster, 'a', file);
@@ -145,7 +145,7 @@ for (const [file, count] of [
   });
 }
 
-test('a snapshot that a split has overtaken is not used with the map from before', async (t) => {
+test('a snapshot that a split has overtaken is not used with the map from before (slow)', async (t) => {
   const gate = Promise.withResolvers<void>();
   await using cluster = await counterCluster({}, (machine, nodeId) => ({
     ...machine,
@@ -244,7 +244,7 @@ test('a copy is lent as long as its backup runs, and no longer (slow)', async (t
   await assertRetryable(cluster, silent.rest(), /^PARTITION_BUSY .*"a" has dropped its copy/);
 });
 
-test('a backup tells the trouble of the node that holds a copy', async () => {
+test('a backup tells the trouble of the node that holds a copy (slow)', async () => {
   await using cluster = await withRemoteCopy({ settings: { proposalTimeoutMs: 500 } });
   cluster.seat('a').disk.snapshotState = 'full';
   await assert.rejects(piecesOf(cluster, 'b'), { code: 'DISK_FULL', message: /"a"/ });

@@ -270,7 +270,7 @@ test('no node opens a store whose restore was interrupted', async (t) => {
   }
 });
 
-test('nodes that were filled from different backups, or from none, form no cluster', async (t) => {
+test('nodes that were filled from different backups, or from none, form no cluster (slow)', async (t) => {
   await using cluster = await opened({ nodes: 1 });
   await write(cluster, 'x');
   const first = await backedUp(t, cluster, 'a');

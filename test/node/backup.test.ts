@@ -222,7 +222,7 @@ test('a state machine that cannot give its state stops its replica and ends the 
   }
 });
 
-test('a stream that is cut off anywhere, changed or lengthened is no backup and leaves nothing', async (t) => {
+test('a stream that is cut off anywhere, changed or lengthened is no backup and leaves nothing (slow)', async (t) => {
   await using cluster = await opened({ nodes: 1 });
   await write(cluster, 'some text that can be damaged');
   const bytes = Buffer.concat(await piecesOf(cluster, 'a'));

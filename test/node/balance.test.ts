@@ -8,7 +8,7 @@ import { joinAll } from '../support/changing-cluster.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
-test('a cluster that asks for nothing commits nothing and moves nothing, until it is resumed', async () => {
+test('a cluster that asks for nothing commits nothing and moves nothing, until it is resumed (slow)', async () => {
   await using cluster = await counterCluster({
     partitions: 3,
     settings: { zone: 'one', balance: false },
@@ -163,7 +163,7 @@ test('logs without a state machine move too, and a report lists 8 next and 32 re
   assert.deepEqual(recent, stepsOf(cluster).slice(-32));
 });
 
-test('a node whose event loop is often blocked loses its leaderships', async () => {
+test('a node whose event loop is often blocked loses its leaderships (slow)', async () => {
   await using cluster = await counterCluster({ settings: { balance: true } });
   await cluster.makeLeader('c');
   for (let count = 0; count < 25; count++) {

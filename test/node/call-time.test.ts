@@ -64,7 +64,7 @@ async function tills(settings: Partial<NodeOptions> = {}) {
 
 const payment = { idempotencyKey: 'payment-17', timeoutMs: 30_000 };
 
-test('a repetition whose key is forgotten while it asks for the version does not pay again', async () => {
+test('a repetition whose key is forgotten while it asks for the version does not pay again (slow)', async () => {
   await using cluster = await tills();
   await cluster.drive(cluster.at('a').pay(100, payment));
   cluster.isolate(['b']);
@@ -98,7 +98,7 @@ test('the first command with a key outlasts an outage as any other does, and no 
   assert.equal(await cluster.drive(paying), 1);
 });
 
-test('the timeout and the signal end a call during its schema, and nothing is written', async () => {
+test('the timeout and the signal end a call during its schema, and nothing is written (slow)', async () => {
   await using cluster = await tills({ proposalTimeoutMs: 100 });
   const { payLater, totalLater, total } = cluster.at('a');
   cluster.delay.ms = 700;
@@ -159,7 +159,7 @@ async function shopWith(idOf: () => string) {
   });
 }
 
-test('a repetition gets the first result although its schema draws another key', async () => {
+test('a repetition gets the first result although its schema draws another key (slow)', async () => {
   let drawCount = 0;
   await using cluster = await shopWith(() => `order-${drawCount++}`);
   const before = await cluster.drive(cluster.orderAll('before'));

@@ -36,7 +36,7 @@ test('a voter is not removed while the lost replica of a readmitted node still h
   assert.deepEqual(membersOf(cluster), ['ac/', 'ac/']);
 });
 
-test('a node that is made a learner during its readmission stays one', async () => {
+test('a node that is made a learner during its readmission stays one (slow)', async () => {
   await using cluster = await withEmptied();
   const node = cluster.node('a');
   await cluster.drive(node.readmit('c'));

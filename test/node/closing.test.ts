@@ -120,7 +120,7 @@ test('writes on their way are finished before a node is closed', async () => {
   }
 });
 
-test('writes that cannot be finished are answered when the node closes', async () => {
+test('writes that cannot be finished are answered when the node closes (slow)', async () => {
   await using cluster = nodeCluster({ settings: { proposalTimeoutMs: 60_000 } });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -208,7 +208,7 @@ test('a node is closed when its state machine has finished what it was at, and g
   assert.equal(atWork.length, 1, 'the second entry is left to the next start');
 });
 
-test('a state machine that does not come to an end holds a close up for a while only, and fails unheard', async () => {
+test('a state machine that does not come to an end holds a close up for a while only, and fails unheard (slow)', async () => {
   const { machine, atWork } = slowMachine();
   await using cluster = nodeCluster({ machine });
   await cluster.openAll();

@@ -276,7 +276,7 @@ test('a replica that gives no digest at present is left out, without an alarm', 
   assert.deepEqual(await causes(cluster), []);
 });
 
-test('a large typed state is not read to its end after a write', async () => {
+test('a large typed state is not read to its end after a write (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, machine: () => orders(), settings: slow });
   await cluster.openAll();
   const shop = cluster.node('a').partition(1, orders);

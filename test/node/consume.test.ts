@@ -19,7 +19,7 @@ function failAt(...bad: string[]): (text: string) => void {
   };
 }
 
-test('a failed event waits twice as long each time, and holds back only its own key', async () => {
+test('a failed event waits twice as long each time, and holds back only its own key (slow)', async () => {
   await using cluster = await outbox();
   const timesMs: number[] = [];
   const errors: unknown[] = [];
@@ -91,7 +91,7 @@ for (const store of stores)
     assert.equal((await drive(node.verify(1))).outcome, 'equal');
   });
 
-test('handlers run for several keys at a time, in all partitions together, and for one key in order', async () => {
+test('handlers run for several keys at a time, in all partitions together, and for one key in order (slow)', async () => {
   await using cluster = await outbox({ partitions: 2, journal: roomy });
   const busy = new Set<string>();
   let busyMax = 0;
@@ -133,7 +133,7 @@ test('a slow handler keeps its claim, other keys pass it, and a stop waits for i
   assert.deepEqual([first.seen.length, other.seen], [2, ['a2#1']]);
 });
 
-test('an event that kills its process fails for good, and costs others at most two attempts', async () => {
+test('an event that kills its process fails for good, and costs others at most two attempts (slow)', async () => {
   await using cluster = await outbox({ journal: { keptBytes: 4_096 } });
   await cluster.send('say', ['a1', 'b1', 'c1']);
   const seen: string[] = [];
@@ -191,7 +191,7 @@ test('without room for a failed event, it is not dropped but tried again', async
 });
 
 for (const way of ['subscribe', 'consume'])
-  test(`with writes that take longer than a turn, ${way} handles a backlog with two of them`, async () => {
+  test(`with writes that take longer than a turn, ${way} handles a backlog with two of them (slow)`, async () => {
     const settings = { tickMs: 250, proposalTimeoutMs: 20_000 };
     await using cluster = await outbox({ journal: roomy, settings });
     const opening = cluster.consume(() => {});

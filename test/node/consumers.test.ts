@@ -12,7 +12,7 @@ const counters = countersOf({ keptMs: 0, keptBytes: 0, bytesMax: 8_192 });
 const mails = { consumer: 'mails' };
 const gone = (reason: string): object => ({ code: 'CURSOR_GONE', details: { reason } });
 
-test('a consumer holds its events through splits, merges and restarts, and goes on where it was', async () => {
+test('a consumer holds its events through splits, merges and restarts, and goes on where it was (slow)', async () => {
   await using cluster = await opened(counters);
   const { drive, addAll } = cluster;
   const first = cluster.node('a').subscribe(counters, mails);
@@ -140,7 +140,7 @@ test('a machine has a limited number of consumers', async () => {
   assert.equal((await cluster.drive(node.consumers(counters))).length, consumerCountMax);
 });
 
-test('a consumer waits for the version that has events, and its entries are no commands', async () => {
+test('a consumer waits for the version that has events, and its entries are no commands (slow)', async () => {
   const initial = () => new Map<string, number>();
   const plain = defineMachine({ initial, keyed: true, apply: (_state, _command: number) => {} });
   const next = defineMachine({

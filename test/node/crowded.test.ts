@@ -131,7 +131,7 @@ test('a start keeps and restores the snapshots of all partitions (slow)', async 
   for (const id of ids) assert.equal(cluster.journal('a', id).restoreCount, 1);
 });
 
-test('a crowded node restores small snapshots, large ones and plain logs, each before its later entries', async () => {
+test('a crowded node restores small snapshots, large ones and plain logs, each before its later entries (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, partitions });
   await cluster.openAll();
   const node = cluster.node('a');

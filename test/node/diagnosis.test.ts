@@ -137,7 +137,7 @@ test('asking wakes none of more partitions than a page holds, and their lost quo
   assert.deepEqual(overview.partitions.at(-1)?.findingIndexes, [2]);
 });
 
-test('a node that is cut off is named from both sides, and does not claim that the quorum is lost', async () => {
+test('a node that is cut off is named from both sides, and does not claim that the quorum is lost (slow)', async () => {
   await using cluster = await running();
   cluster.isolate(['a']);
   await cluster.run(6 * electionMs);
@@ -314,7 +314,7 @@ test('an older copy of a directory is named on both sides (slow)', async () => {
   await assertFound(cluster, 'ac', ['directory-refused c']);
 });
 
-test('a removed node says so, and the others do for a while', async () => {
+test('a removed node says so, and the others do for a while (slow)', async () => {
   await using cluster = await running();
   await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
   await cluster.run(3 * electionMs);

@@ -103,7 +103,7 @@ test('very many renewals in a row move the revisions of watchers on', async (t) 
   assert.equal(asked.mock.callCount(), 1);
 });
 
-test('an outage that is longer than a lease ends it', async () => {
+test('an outage that is longer than a lease ends it (slow)', async () => {
   await using cluster = await sweptCluster();
   await write(cluster, { kind: 'grant', lease, ttlMs: 1_000 });
   await put(cluster, keys, leased);

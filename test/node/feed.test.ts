@@ -42,7 +42,7 @@ async function removeReplica(cluster: NodeCluster, nodeId: string): Promise<void
   await cluster.drive(cluster.node('a').setMembers({ [nodeId]: 'none' }, { partitions: [1] }));
 }
 
-test('a feed gives stored entries, then new ones, and continues on another node', async () => {
+test('a feed gives stored entries, then new ones, and continues on another node (slow)', async () => {
   await using cluster = await counterCluster();
   const values = Array.from({ length: feedLimits.pageEntriesMax + 5 }, (_, at) => `${at}`);
   const index = await write(cluster, values);
@@ -88,7 +88,7 @@ test('a stalled consumer has one page and is overtaken, unless it holds the log'
   assert.equal((await node.entries(1, { from: lastIndex }).next()).value?.index, lastIndex);
 });
 
-test('entries that a snapshot has skipped come from a peer, or are reported', async () => {
+test('entries that a snapshot has skipped come from a peer, or are reported (slow)', async () => {
   await using cluster = await counterCluster({ settings: { trailingEntries: 0 } });
   await cluster.makeLeader('a');
   const hold = cluster.node('b').retain(1, 1, 'consumer');
@@ -152,7 +152,7 @@ test('a feed without a leader waits, or fails after its time-out; an idle one do
   assert.deepEqual([idle, hasty, patient], [['1'], ['NO_LEADER'], ['1']]);
 });
 
-test('feeds tell where keys go at a split and a merge', async () => {
+test('feeds tell where keys go at a split and a merge (slow)', async () => {
   await using cluster = await counterCluster();
   const node = cluster.node('b');
   const moves: string[] = [];

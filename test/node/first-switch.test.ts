@@ -62,7 +62,7 @@ test('one node with a hold tries the migration, again after a change, and the wa
   assert.deepEqual(await statusOf(cluster), [[1], '']);
 });
 
-test('no partition switches while the migration fails in one, and callers learn why', async () => {
+test('no partition switches while the migration fails in one, and callers learn why (slow)', async () => {
   await using cluster = await countedCluster({ nodes: 1, partitions: 3 });
   await spoil(cluster, 3);
   await deploy(cluster, picky);

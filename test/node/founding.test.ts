@@ -35,7 +35,7 @@ function lastReason(cluster: NodeCluster, nodeId: string): string {
   );
 }
 
-test('two nodes wait for the third, one known address is enough, and a late node joins', async () => {
+test('two nodes wait for the third, one known address is enough, and a late node joins (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   begin(cluster, 'ab', 'b');
   await cluster.run(10 * electionMs);
@@ -69,7 +69,7 @@ test('two halves of six nodes that know of each other form no cluster until they
   await formed(cluster);
 });
 
-test('a node that has accepted a record forms no other cluster, also after a crash', async () => {
+test('a node that has accepted a record forms no other cluster, also after a crash (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 5 });
   cluster.isolate(['d', 'e'], 'cut');
   begin(cluster, 'bcde', 'abcde');
@@ -153,7 +153,7 @@ test('the node through which the others met joins the cluster that they formed w
   await formed(cluster);
 });
 
-test('a first member that missed the decision is found by members that have moved', async () => {
+test('a first member that missed the decision is found by members that have moved (slow)', async () => {
   await using cluster = nodeCluster();
   begin(cluster, 'bc', 'c');
   await proposeAndCrash(cluster, { seeds: 'c', crashed: 'c' });
@@ -165,7 +165,7 @@ test('a first member that missed the decision is found by members that have move
   await formed(cluster);
 });
 
-test('a node that missed the decision asks the members of the record that it has accepted', async () => {
+test('a node that missed the decision asks the members of the record that it has accepted (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   begin(cluster, 'bcd', 'a');
   await proposeAndCrash(cluster, { seeds: 'bc', crashed: 'd' });
@@ -195,7 +195,7 @@ test('members do not draw in a node for another cluster at an address that they 
   assert.equal(node.status().clusterId, other.status().clusterId);
 });
 
-test('a member that misses no peer asks only addresses without a member, rarely and silently', async () => {
+test('a member that misses no peer asks only addresses without a member, rarely and silently (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   await formWithoutA(cluster);
   const inner = cluster.network.transport();

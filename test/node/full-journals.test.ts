@@ -39,7 +39,7 @@ for (const store of stores) {
     assert.ok(kept.items.length > 1 && kept.items.length < 12);
   });
 
-  test(`in ${store}, a consumer may have commands refused and timers held instead of losing events`, async () => {
+  test(`in ${store}, a consumer may have commands refused and timers held instead of losing events (slow)`, async () => {
     await using cluster = await outbox({ store });
     const { drive, machine } = cluster;
     await leaveConsumer(cluster, { whenFull: 'refuse' });
@@ -130,7 +130,7 @@ test('a journal keeps the earlier rules while a member holds them, and a consume
   assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
 });
 
-test('the upgrade of the nodes leaves a journal as it is, until refusals crowd it', async () => {
+test('the upgrade of the nodes leaves a journal as it is, until refusals crowd it (slow)', async () => {
   await using cluster = await heldCluster();
   await cluster.restart('c', { holdGeneration: 7 });
   await cluster.leader(1);

@@ -483,7 +483,7 @@ test('the roster and the partition map are replicated state of partition 0', asy
   }
 });
 
-test('partitionOf covers all partitions and is the same on all nodes', async () => {
+test('partitionOf covers all partitions and is the same on all nodes (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 7 });
   await cluster.openAll();
   await cluster.leader(0);

@@ -135,7 +135,7 @@ for (const [from, to, repeated] of [
   });
 }
 
-test('a list with ifRangeVersion is repeated after a split, but takes no effect then, nor after a merge', async () => {
+test('a list with ifRangeVersion is repeated after a split, but takes no effect then, nor after a merge (slow)', async () => {
   await using cluster = await counterCluster();
   const node = cluster.node('b');
   const list = keys.map((key) => ({ type: 'count', data: text(key) }));

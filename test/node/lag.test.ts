@@ -230,7 +230,7 @@ async function load(cluster: Ward, elections: number, look: () => void): Promise
 const taking = (cluster: Ward, ms: number) => () =>
   new Promise<void>((resolve) => cluster.time.setTimer(ms, resolve));
 
-test('load that slows all replicas alike makes none of them lag', async () => {
+test('load that slows all replicas alike makes none of them lag (slow)', async () => {
   await using cluster = await ward();
   for (const nodeId of cluster.nodeIds) cluster.delays.set(nodeId, taking(cluster, 4 * electionMs));
   await load(cluster, 10, () => assert.ok(cluster.nodeIds.every((id) => !isLagging(cluster, id))));
@@ -258,7 +258,7 @@ test('a replica that is far behind but moves makes its node unready only after a
   assert.equal(cluster.unready(), 'c');
 });
 
-test('nodes whose disks are all full stay ready, since they serve reads', async () => {
+test('nodes whose disks are all full stay ready, since they serve reads (slow)', async () => {
   await using cluster = await ward();
   for (const { disk } of cluster.seats.values()) disk.fill();
   await load(cluster, 8, () => {});

@@ -203,7 +203,7 @@ test('writes that must not be passed on are refused when leadership moves', asyn
   assert.equal(again.code, 'NOT_LEADER');
 });
 
-test('a change of the leader is reported once, with its term', async () => {
+test('a change of the leader is reported once, with its term (slow)', async () => {
   const events: NodeEvents['leaderChanged'][] = [];
   await using cluster = nodeCluster({ partitions: 1 });
   await cluster.openAll();

@@ -158,7 +158,7 @@ test('a removal that would leave no majority is refused before anything is chang
   assert.match(error.message, /b, c cannot be reached/);
 });
 
-test('a node of an earlier cluster with the same first members removes nobody from the new one', async () => {
+test('a node of an earlier cluster with the same first members removes nobody from the new one (slow)', async () => {
   await using cluster = await running(4);
   await joinAll(cluster, 'd');
   await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
@@ -196,7 +196,7 @@ test('a node stays in the roster until the remaining voters have committed an en
   assert.equal(rosterOf(cluster), 'a b');
 });
 
-test('a removal that was overtaken leaves alone a new node with the same name', async () => {
+test('a removal that was overtaken leaves alone a new node with the same name (slow)', async () => {
   await using cluster = await running(5, 4);
   const slow = cluster.node('b');
   slow.on('rosterChanged', ({ version }) => {

@@ -147,7 +147,7 @@ test('a quota holds for a typed state, and deletes end its refusal (slow)', asyn
   assert.equal(await add(), 'written');
 });
 
-test('a finding warns before the refusal, which ends by itself a little below where it began', async () => {
+test('a finding warns before the refusal, which ends by itself a little below where it began (slow)', async () => {
   await using cluster = await opened();
   const seen = async (heapMib: number): Promise<string> => {
     await cluster.set('c', { heapBytes: heapMib * mib });
@@ -239,7 +239,7 @@ test('the refusal for a node that has gone or is silent ends (slow)', async () =
   assert.notEqual(await cluster.outcome(cluster.add('a')), 'MEMORY_FULL');
 });
 
-test('a burst of writes is refused before it has filled the heap', async () => {
+test('a burst of writes is refused before it has filled the heap (slow)', async () => {
   await using cluster = await opened();
   await cluster.set('a', { heapBytes: 72 * mib });
   const data = new Uint8Array(mib);

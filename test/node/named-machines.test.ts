@@ -68,7 +68,7 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   await cluster.drive(recipes.close());
 });
 
-test('the wait for the partitions counts towards the timeout of a call', async () => {
+test('the wait for the partitions counts towards the timeout of a call (slow)', async () => {
   const tally = defineMachine({
     initial: () => ({ count: 0 }),
     commands: { add: command({}, (state) => ++state.count) },
@@ -280,7 +280,7 @@ test('stateMachine becomes a name with its data, and cannot be left behind by mi
     assert.equal(await cluster.drive(d.route(key, ones).read((state) => state.get(key))), 1);
 });
 
-test('a node that holds the data of stateMachine keeps the others from hiding it', async () => {
+test('a node that holds the data of stateMachine keeps the others from hiding it (slow)', async () => {
   await using cluster = nodeCluster({ machine: undefined });
   await Promise.all(cluster.nodeIds.map((nodeId) => cluster.open(nodeId, { machines: { ones } })));
   await cluster.restart('c', { stateMachine: tens, machines: { ones } });
@@ -366,7 +366,7 @@ test('mistakes in the option are refused', async () => {
   assert.throws(() => node.route('k', tens), { code: 'INVALID_ARGUMENT', message: /machines/ });
 });
 
-test('on demand, a name gets its partitions with its first call, and not after a call that was refused', async () => {
+test('on demand, a name gets its partitions with its first call, and not after a call that was refused (slow)', async () => {
   const settings = { machines: { ones, tens }, machinesOnDemand: true };
   await using cluster = await namedCluster(settings);
   await cluster.restart('c', { ...settings, holdGeneration: 5 });

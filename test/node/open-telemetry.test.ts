@@ -68,7 +68,7 @@ function valuesOf(metric: MetricData | undefined, nodeId: string): unknown[] {
 const stepsOf = (span: ReadableSpan | undefined) =>
   span?.events.map(({ name }) => name).join(' ') ?? '';
 
-test("a write is one child of its caller's span: on the leader, forwarded, and without a replica", async (t) => {
+test("a write is one child of its caller's span: on the leader, forwarded, and without a replica (slow)", async (t) => {
   const spans = recordSpans(t);
   await using cluster = await ledCluster();
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));

@@ -49,7 +49,7 @@ function warningsOf(cluster: NodeCluster) {
   return cluster.seat('a').observed.filter(({ name }) => name === 'replayed-under-other-runtime');
 }
 
-test('an orderly stop leaves nothing to replay, on a leader and on a follower', async (t) => {
+test('an orderly stop leaves nothing to replay, on a leader and on a follower (slow)', async (t) => {
   await using cluster = await opened({ nodes: 3 });
   await cluster.makeLeader('a');
   await add(cluster, 1, 2);
@@ -93,7 +93,7 @@ test('a program that listens to replays still gets them', async () => {
   assert.equal(await sumUnder(cluster, 'a'), 6);
 });
 
-test('feeds keep their entries and outcomes, and stops do not put the checkpoint off', async () => {
+test('feeds keep their entries and outcomes, and stops do not put the checkpoint off (slow)', async () => {
   await using cluster = await opened({ settings: { trailingEntries: 0, checkpointEntries: 40 } });
   const logOf = () => cluster.node('a').status().partitions[1]?.log;
   for (const numbers of [[1, -1], [], [-2, 2]]) {

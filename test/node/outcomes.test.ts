@@ -109,7 +109,7 @@ for (const fault of ['bug', 'refusal', 'amount', 'event'] as const) {
   });
 }
 
-test('a replica takes the state of a majority that has what the caller was given', async () => {
+test('a replica takes the state of a majority that has what the caller was given (slow)', async () => {
   await using cluster = await opened({ settings });
   await cluster.addWith('a', { c: 'bug' });
   await cluster.run(1_000);
@@ -117,7 +117,7 @@ test('a replica takes the state of a majority that has what the caller was given
   assert.deepEqual(await cluster.states(), [2, 2, 2]);
 });
 
-test('a wrong majority overwrites nothing, stays in doubt after a restart, and is mended by an operator', async () => {
+test('a wrong majority overwrites nothing, stays in doubt after a restart, and is mended by an operator (slow)', async () => {
   await using cluster = await opened({ settings });
   await cluster.addWith('c', { a: 'bug', b: 'bug' });
   await cluster.run(1_000);

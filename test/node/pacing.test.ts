@@ -71,7 +71,7 @@ test('writes that follow each other carry the commit index, and the last one is 
   assert.equal(cluster.journal('b').entries.length, 20);
 });
 
-test('a node whose writes wait for the disks of its followers is not idle', async () => {
+test('a node whose writes wait for the disks of its followers is not idle (slow)', async () => {
   await using cluster = await ledCluster(2);
   cluster.seat('b').disk.latencyMs = cluster.seat('c').disk.latencyMs = 6;
   const messages = listen(cluster);

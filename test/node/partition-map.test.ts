@@ -7,7 +7,7 @@ import { counterCluster } from '../support/counter-cluster.ts';
 import { withoutMap } from '../support/earlier-version.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
-test('a machine without ranges can be created and removed, and its split says what is missing', async () => {
+test('a machine without ranges can be created and removed, and its split says what is missing (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   const node = cluster.node('b');

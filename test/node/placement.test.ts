@@ -75,7 +75,7 @@ test('a node that is demoted during a removal does not keep the place of the rem
   );
 });
 
-test('a partition that is created while a node joins gets that node too', async () => {
+test('a partition that is created while a node joins gets that node too (slow)', async () => {
   await using cluster = await counterCluster({
     nodes: 4,
     firstMembers: 3,

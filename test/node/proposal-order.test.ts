@@ -31,7 +31,7 @@ function appliedAt(cluster: NodeCluster, nodeId: string, name: string): string {
   return entry === undefined ? 'PROPOSAL_LOST' : `at ${entry.index}`;
 }
 
-test('a deposed leader that leads again answers its old and its new writes by what is applied', async () => {
+test('a deposed leader that leads again answers its old and its new writes by what is applied (slow)', async () => {
   await using cluster = nodeCluster({ settings: { proposalTimeoutMs: 60_000 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

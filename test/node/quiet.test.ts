@@ -30,7 +30,7 @@ function terms(cluster: NodeCluster): number[] {
     .partitions.map(({ term }) => term);
 }
 
-test('a write or a read concerns only its partition, which keeps its leader and sleeps again', async () => {
+test('a write or a read concerns only its partition, which keeps its leader and sleeps again (slow)', async () => {
   await using cluster = await sleeping();
   const before = terms(cluster);
   const write = cluster.node('b').replicate(1, 'put', text('x'));
@@ -42,7 +42,7 @@ test('a write or a read concerns only its partition, which keeps its leader and 
   assert.deepEqual(terms(cluster), before);
 });
 
-test('two nodes sleep without a third that is down, and it catches up when it returns', async () => {
+test('two nodes sleep without a third that is down, and it catches up when it returns (slow)', async () => {
   await using cluster = await sleeping();
   await cluster.crash('a');
   await assertSettles(cluster, 'bc');
@@ -52,7 +52,7 @@ test('two nodes sleep without a third that is down, and it catches up when it re
   await assertSettles(cluster);
 });
 
-test('sleeping followers replace a silent leader within two election timeouts', async () => {
+test('sleeping followers replace a silent leader within two election timeouts (slow)', async () => {
   await using cluster = await sleeping();
   cluster.seat('a').clock?.pause();
   await cluster.run(2 * electionMs);
@@ -63,7 +63,7 @@ test('sleeping followers replace a silent leader within two election timeouts', 
 });
 
 for (const lost of ['ab ac', 'ba ca', 'ab ac ba ca']) {
-  test(`a sleeping leader steps down and is replaced when frames vanish on the ways ${lost}`, async () => {
+  test(`a sleeping leader steps down and is replaced when frames vanish on the ways ${lost} (slow)`, async () => {
     await using cluster = await sleeping();
     for (const [from = '', to = ''] of lost.split(' ')) cluster.network.setLink(from, to, 'drop');
     await cluster.run(6 * electionMs);
@@ -85,7 +85,7 @@ test('a follower that does not hear the leader gets no vote from one that sleeps
   assert.deepEqual(terms(cluster), before);
 });
 
-test('a replica that never campaigns learns its leader again after a restart, and after forgetting it', async () => {
+test('a replica that never campaigns learns its leader again after a restart, and after forgetting it (slow)', async () => {
   await using cluster = await sleeping();
   await cluster.restart('c', { electionPriority: 0 });
   await assertSettles(cluster);

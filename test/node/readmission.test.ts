@@ -94,7 +94,7 @@ function textsOf(cluster: NodeCluster, nodeId: string): string[] {
   return cluster.journal(nodeId).entries.map((entry) => entry.text);
 }
 
-test('an emptied member is readmitted: as another replica, with all data, and its vote counts', async () => {
+test('an emptied member is readmitted: as another replica, with all data, and its vote counts (slow)', async () => {
   await using cluster = await withWipedC();
   assert.equal(memberOf(cluster.node('a'), 'c').refused, true);
   const { replicaId } = await cluster.drive(cluster.node('a').readmit('c'));
@@ -115,7 +115,7 @@ test('an emptied member is readmitted: as another replica, with all data, and it
   await cluster.makeLeader('c');
 });
 
-test('a readmitted node is the same replica after a restart of any node', async () => {
+test('a readmitted node is the same replica after a restart of any node (slow)', async () => {
   await using cluster = await withWipedC();
   await cluster.drive(cluster.node('b').readmit('c'));
   await untilDone(cluster, 'c');
@@ -207,7 +207,7 @@ test('a learner comes back as a learner, and who holds no replica gets none', as
   assert.deepEqual([voterOf, learnerOf, readmittingIn], [[0], [1], []]);
 });
 
-test('the former number loses its vote before the new one counts, and the new one counts only when it has caught up', async () => {
+test('the former number loses its vote before the new one counts, and the new one counts only when it has caught up (slow)', async () => {
   await using cluster = await withWipedC();
   // What the learner is sent is lost: it stays behind.
   cluster.network.dropWhen(
@@ -231,7 +231,7 @@ test('the former number loses its vote before the new one counts, and the new on
   await untilDone(cluster, 'c');
 });
 
-test('the readmission goes on when the node that was asked, or a leader, is gone', async () => {
+test('the readmission goes on when the node that was asked, or a leader, is gone (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 5 });
   await cluster.openAll();
   await cluster.makeLeader('a');

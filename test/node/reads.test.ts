@@ -84,7 +84,7 @@ test('a local read waits while the state is replaced by a snapshot: half of one 
   assert.ok((await cluster.drive(read)).index >= index);
 });
 
-test('a leader that was cut off serves no linearizable read', async () => {
+test('a leader that was cut off serves no linearizable read (slow)', async () => {
   await using cluster = await opened({ proposalTimeoutMs: 2_000 });
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('old')));
   await cluster.converge();

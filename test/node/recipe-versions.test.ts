@@ -36,7 +36,7 @@ for (const [option, settings] of Object.entries({
   });
 }
 
-test('a demand that was refused does not switch the partition later', async () => {
+test('a demand that was refused does not switch the partition later (slow)', async () => {
   await using cluster = nodeCluster({ settings: { stateMachine: recipeMachine } });
   await cluster.openAll();
   await cluster.restart('c', { holdVersions: { stateMachine: 1 } });

@@ -27,7 +27,7 @@ function alone() {
 const asked = { name: 'n', nodeId: 'a', leaseMs: 100, mayWait: true };
 
 recipeTest(
-  'a lock is kept beyond its lease, whatever wall clocks do',
+  'a lock is kept beyond its lease, whatever wall clocks do (slow)',
   async ({ a, b, cluster, sleep }) => {
     const held = await b.lock('l', lease).acquire();
     for (const { clock } of cluster.seats.values()) clock?.jumpWall(86_400_000);
@@ -103,7 +103,7 @@ recipeTest(
 );
 
 recipeTest(
-  'a leader task follows the leader, and the next run waits however long the last takes to stop',
+  'a leader task follows the leader, and the next run waits however long the last takes to stop (slow)',
   async ({ a, b, cluster, sleep }) => {
     const events: string[] = [];
     for (const [name, recipes] of Object.entries({ a, b })) {

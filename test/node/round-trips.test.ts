@@ -90,7 +90,7 @@ test('where messages wait for busy nodes much longer than for the network, write
   assert.equal(syncCount() - before, 8);
 });
 
-test('no answer is held for more than half a round trip', async () => {
+test('no answer is held for more than half a round trip (slow)', async () => {
   await using cluster = await distantCluster(20, 0.5);
   const { time } = cluster;
   const answeredMs: number[] = [];

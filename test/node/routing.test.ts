@@ -45,7 +45,7 @@ test('a leader that applies its split late follows the one that the new partitio
   await cluster.check();
 });
 
-test('a later leader of the source does not lead the new partition in the term of the split', async () => {
+test('a later leader of the source does not lead the new partition in the term of the split (slow)', async () => {
   const { promise: mayGive, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSplits('bc', mayGive);
   await cluster.makeLeader('a', 1);

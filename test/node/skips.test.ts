@@ -127,7 +127,7 @@ test('only the entry at which a node has stopped can be skipped there', async ()
   await assert.rejects(skip(cluster, 'a', entry), /has not stopped at any entry/);
 });
 
-test('a skipped timer is dropped, and the others of its entry fire', async () => {
+test('a skipped timer is dropped, and the others of its entry fire (slow)', async () => {
   const service = counters();
   await using cluster = nodeCluster({ settings: { stateMachine: service } });
   await cluster.openAll();

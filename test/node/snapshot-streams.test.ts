@@ -83,7 +83,7 @@ test('a snapshot in the background leaves the event loop to others every 2 ms', 
   assert.equal(Math.max(...waitsMs), 2);
 });
 
-test('bytes that are given as a whole are of one moment: entries are applied while they are stored', async () => {
+test('bytes that are given as a whole are of one moment: entries are applied while they are stored (slow)', async () => {
   const state = new Uint8Array(pieceBytes * 40);
   let count = 0;
   await using cluster = nodeCluster({

@@ -245,7 +245,7 @@ test('a snapshot arrives at the lowest rate, each of its pieces once (slow)', as
   assert.equal(seen.pieces, pieces);
 });
 
-test('a backup that waits for the state of a replica that is sent a snapshot gets that one', async () => {
+test('a backup that waits for the state of a replica that is sent a snapshot gets that one (slow)', async () => {
   const { cluster, machines } = watched(2);
   await using _ = cluster;
   await cluster.openAll();

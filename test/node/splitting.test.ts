@@ -39,7 +39,7 @@ test('splits and merges under load lose no write, repeat none and fail none (slo
 });
 
 for (const isCompacted of [false, true]) {
-  test(`a node that was down during splits and merges catches up${isCompacted ? ' past compacted logs' : ''}`, async () => {
+  test(`a node that was down during splits and merges catches up${isCompacted ? ' past compacted logs' : ''} (slow)`, async () => {
     await using cluster = await counterCluster({
       settings: { trailingEntries: isCompacted ? 0 : 1_000 },
     });
@@ -93,7 +93,7 @@ test('a node that joins gets the partitions of past splits and merges (slow)', a
   await cluster.check();
 });
 
-test('a replica with a slow disk splits and merges its own state, and is sent none', async () => {
+test('a replica with a slow disk splits and merges its own state, and is sent none (slow)', async () => {
   await using cluster = await counterCluster();
   for (const id of [0, 1]) await cluster.makeLeader('a', id);
   await cluster.countAll('a');
@@ -140,7 +140,7 @@ test('a leader that is the last to store the source of a merge is asked only onc
   assert.equal(askedCount, 1);
 });
 
-test('a follower takes a merge that came too early once it has stored the source, without another append', async () => {
+test('a follower takes a merge that came too early once it has stored the source, without another append (slow)', async () => {
   const [source, target] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   await using cluster = await withSlowSnapshots((nodeId, id) => {
     if (id === 1) return target.promise;
@@ -242,7 +242,7 @@ for (const kind of ['split', 'merge'] as const) {
   });
 }
 
-test('a merge is refused, or cancelled, when a node that the source must move to is down', async () => {
+test('a merge is refused, or cancelled, when a node that the source must move to is down (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, partitions: 2 });
   const node = cluster.node('a');
   for (const id of [0, 1, 2]) await cluster.makeLeader('a', id);
@@ -313,7 +313,7 @@ for (const method of ['snapshotRange', 'restoreRange']) {
   });
 }
 
-test('the target of a merge gets another leader if its own cannot store the source', async () => {
+test('the target of a merge gets another leader if its own cannot store the source (slow)', async () => {
   await using cluster = await counterCluster({ partitions: 2 });
   await cluster.makeLeader('c', 1);
   await cluster.countAll('a');

@@ -216,7 +216,7 @@ for (const [change, isFirst] of [
     assert.ok(cluster.logged('c', 'database-damaged') > 0);
   });
 
-test('damage that a trial meets is no failure of the migration', async () => {
+test('damage that a trial meets is no failure of the migration (slow)', async () => {
   const migrate = 'CREATE INDEX texts ON notes (text)';
   const stateMachine = defineMachine({
     commands: {},
@@ -298,7 +298,7 @@ test('a replica whose database is deleted while it runs is rebuilt (slow)', asyn
   await cluster.assertEqual();
 });
 
-test('a leader without room for its database hands over, and goes on when there is room', async (t) => {
+test('a leader without room for its database hands over, and goes on when there is room (slow)', async (t) => {
   await using cluster = await opened(3);
   const limit = await quotaOf(t, cluster, 'c');
   await cluster.makeLeader('c');

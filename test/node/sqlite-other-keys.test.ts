@@ -30,7 +30,7 @@ const queries = {
 const bank = defineMachine({ initial, commands: { open, transfer }, queries });
 const message = /changed a row of "accounts" with another key/;
 
-test('checkMachine finds a command that changes the row of another key', async () => {
+test('checkMachine finds a command that changes the row of another key (slow)', async () => {
   const opening = ['a', 'b'].map((input) => ({ name: 'open', input }) as const);
   const check = (input: string): Promise<void> =>
     checkMachine(bank, { commands: [...opening, { name: 'transfer', input }] });
@@ -59,7 +59,7 @@ test('such a command takes effect, is a finding, and prevents splits until a new
   await cluster.node().splitPartition(next);
 });
 
-test('only a change that stays counts, also after a restore or a merge', async () => {
+test('only a change that stays counts, also after a restore or a merge (slow)', async () => {
   const machine = defineMachine({ initial, ...anything });
   const cases: [(db: Database) => unknown, boolean][] = [
     [(db) => db.run("DELETE FROM accounts WHERE id = 'b'"), true],

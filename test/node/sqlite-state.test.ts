@@ -161,7 +161,7 @@ test('a comparison names the table that was changed from outside (slow)', async 
   await assertEqualReplicas(cluster);
 });
 
-test('a database of another log is refused and left alone, and a lost one is noticed', async () => {
+test('a database of another log is refused and left alone, and a lost one is noticed (slow)', async () => {
   await using first = await opened(1);
   await using second = await opened(1, { seed: 77 });
   for (const cluster of [first, second]) {

@@ -73,7 +73,7 @@ for (const hasReader of [false, true])
     assert.deepEqual([await copy.digest(), await copy.machine.appliedIndex()], [digest, 5]);
   });
 
-test('the write-ahead log stays within its bound, for which entries wait at last', async () => {
+test('the write-ahead log stays within its bound, for which entries wait at last (slow)', async () => {
   using _ = lowered(walLimits, { usualBytes: 100_000, bytesMax: 400_000 });
   const directory = newDirectory();
   await using replica = sqliteReplica(machine, directory);

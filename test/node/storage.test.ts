@@ -358,7 +358,7 @@ test('entries that cannot be read stop the replica', async () => {
   assert.equal(error.code, 'WAL_CORRUPT');
 });
 
-test('a restart reads the store in pages', async () => {
+test('a restart reads the store in pages (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { entryBytesMax: 262_144 } });
   await cluster.openAll();
   await cluster.leader();

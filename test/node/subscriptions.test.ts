@@ -67,7 +67,7 @@ test('refusals come only when asked for, also those of timers, and never as even
   );
 });
 
-test('a subscription begins at the first event, the oldest, now, or with the state', async () => {
+test('a subscription begins at the first event, the oldest, now, or with the state (slow)', async () => {
   await using cluster = await opened(forgetful, { nodes: 1, partitions: 2 });
   const node = cluster.node('a');
   await cluster.addAll();

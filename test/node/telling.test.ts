@@ -45,7 +45,7 @@ test('a failed read says nothing about writes', async () => {
   for (const { message } of errors) assert.doesNotMatch(message, /writ/);
 });
 
-test('two voters get one warning, at the start and when a change ends there, but not on the way to three', async () => {
+test('two voters get one warning, at the start and when a change ends there, but not on the way to three (slow)', async () => {
   await using cluster = nodeCluster({ firstMembers: 2 });
   const warnings = (nodeId: string): unknown[] =>
     cluster

@@ -110,7 +110,7 @@ test('a node without a replica opens, lists and commits a ticket', async () => {
   assert.deepEqual(textsOf(cluster, 'a'), ['p', 'q']);
 });
 
-test('a ticket follows its key through splits and merges, and a split rolls back one without a key', async () => {
+test('a ticket follows its key through splits and merges, and a split rolls back one without a key (slow)', async () => {
   await using cluster = await counterCluster();
   const node = cluster.node('b');
   const prepareAll = () =>

@@ -56,7 +56,7 @@ async function openTicket(cluster: NodeCluster, ticketMs: number, nodeId = 'a'):
 }
 
 for (const byMs of [8 * hourMs, -8 * hourMs, 30_000, 100 * 365 * 24 * hourMs]) {
-  test(`a leader whose clock jumps by ${byMs} ms goes on with the time of the others`, async () => {
+  test(`a leader whose clock jumps by ${byMs} ms goes on with the time of the others (slow)`, async () => {
     await using cluster = await running();
     const ticket = await openTicket(cluster, 20_000);
     jump(cluster, 'a', byMs);
@@ -119,7 +119,7 @@ test('a node that starts twice with a clock that is ahead does not believe what 
   await cluster.drive(cluster.node('b').commit(ticket));
 });
 
-test('a clock that runs fast without jumping takes the log along for a minute at most', async () => {
+test('a clock that runs fast without jumping takes the log along for a minute at most (slow)', async () => {
   await using cluster = await running();
   for (let second = 0; second < 62; second++) {
     jump(cluster, 'a', 500);
@@ -129,7 +129,7 @@ test('a clock that runs fast without jumping takes the log along for a minute at
   assert.equal(await leadOfLog(cluster), 0);
 });
 
-test('the log follows when most clocks are set forward, and an open ticket keeps its time to live', async () => {
+test('the log follows when most clocks are set forward, and an open ticket keeps its time to live (slow)', async () => {
   await using cluster = await running();
   const [kept, left] = [await openTicket(cluster, 10_000), await openTicket(cluster, 10_000)];
   for (const nodeId of 'bc') jump(cluster, nodeId, hourMs);
@@ -157,7 +157,7 @@ test('the timestamps of a service go back when most clocks have been set back fo
   assert.deepEqual(await cluster.drive(cluster.node('a').tickets(1)), []);
 });
 
-test('a node without peers believes a jump of its clock after a minute, also across a restart', async () => {
+test('a node without peers believes a jump of its clock after a minute, also across a restart (slow)', async () => {
   await using cluster = await running(1, asService);
   const ticket = await openTicket(cluster, hourMs);
   jump(cluster, 'a', 8 * hourMs);

@@ -31,7 +31,7 @@ test('drawn and merged timestamps are in order with the writes of a follower', a
   );
 });
 
-test('a timestamp that is ahead is waited for, and does not move the time of the log', async () => {
+test('a timestamp that is ahead is waited for, and does not move the time of the log (slow)', async () => {
   await using cluster = await running();
   const outside = inMs(cluster, 3_000);
   const merging = cluster.node('a').mergeTimestamp(outside);

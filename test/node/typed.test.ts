@@ -225,23 +225,27 @@ clusterTest('a ticket knows the type of its result', scores, async (cluster) => 
   same({ points: 3n })(await board.commit(String(one.ticket)));
 });
 
-clusterTest('a route follows its key through a split and a merge', scores, async (cluster) => {
-  const node = cluster.node('b');
-  const routes = 'abcdefgh'.split('').map((name) => ({ name, route: node.route(name, scores) }));
-  const round = async (points: bigint) => {
-    for (const { name, route } of routes) {
-      same({ points })(await route.replicate({ name, add: 1 }));
-      const together = routes.filter((each) => each.route.partitionId === route.partitionId);
-      if (points > 1n) assert.equal(await route.read((state) => state.size), together.length);
-    }
-    return new Set(routes.map(({ route }) => route.partitionId)).size;
-  };
-  await round(1n);
-  await node.splitPartition(1);
-  assert.equal(await round(2n), 2);
-  await node.mergePartitions(1, 2);
-  assert.equal(await round(3n), 1);
-});
+clusterTest(
+  'a route follows its key through a split and a merge (slow)',
+  scores,
+  async (cluster) => {
+    const node = cluster.node('b');
+    const routes = 'abcdefgh'.split('').map((name) => ({ name, route: node.route(name, scores) }));
+    const round = async (points: bigint) => {
+      for (const { name, route } of routes) {
+        same({ points })(await route.replicate({ name, add: 1 }));
+        const together = routes.filter((each) => each.route.partitionId === route.partitionId);
+        if (points > 1n) assert.equal(await route.read((state) => state.size), together.length);
+      }
+      return new Set(routes.map(({ route }) => route.partitionId)).size;
+    };
+    await round(1n);
+    await node.splitPartition(1);
+    assert.equal(await round(2n), 2);
+    await node.mergePartitions(1, 2);
+    assert.equal(await round(3n), 1);
+  },
+);
 
 clusterTest(
   'the handle of a merged partition answers as the untyped calls do',
@@ -342,7 +346,7 @@ const words = defineMachine({
   resultCodec: codec,
 });
 
-clusterTest('codecs of its own let a machine use classes', words, async (cluster) => {
+clusterTest('codecs of its own let a machine use classes (slow)', words, async (cluster) => {
   const { result } = await cluster
     .node('b')
     .partition(1, words)

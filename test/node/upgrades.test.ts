@@ -188,7 +188,7 @@ test('the hold of one node refuses every feature that would end the way back, un
   ]);
 });
 
-test('a move from before the upgrade is not committed, and a later one is', async () => {
+test('a move from before the upgrade is not committed, and a later one is (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 2 });
   await cluster.open('a');
   await cluster.open('b', { transport: withoutRoster(cluster.network.transport()) });

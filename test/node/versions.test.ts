@@ -76,7 +76,7 @@ test('a call that waits for the switch keeps its timeout and its signal', async 
   assert.equal(await cluster.drive(add({ key })), 200);
 });
 
-test('while the switch is blocked, only the first call finds that out, and soon', async () => {
+test('while the switch is blocked, only the first call finds that out, and soon (slow)', async () => {
   await using cluster = await countedCluster();
   const timeOfAdd = async (nodeId: string, count: number): Promise<number> => {
     const beganMs = cluster.time.monotonicMs();
@@ -108,7 +108,7 @@ test('a replica that is down blocks the switch until it is removed', async () =>
   assert.equal(await reset(cluster, 'a'), false);
 });
 
-test('a learner blocks the switch, and so does a member without a replica while it runs', async () => {
+test('a learner blocks the switch, and so does a member without a replica while it runs (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
   await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'addLearner', nodeId: 'c' }]));
@@ -256,7 +256,7 @@ test('status, upgradeStatus and explain show a deployment, and when the old code
   assert.equal((await machineAt('a'))?.neededVersion, undefined);
 });
 
-test('a node with older code gets no replica when it joins', async () => {
+test('a node with older code gets no replica when it joins (slow)', async () => {
   await using cluster = await countedCluster({ nodes: 4, firstMembers: 3 });
   await deploy(cluster, v2);
   await cluster.open('d', { join: ['127.0.0.1:1'] });
@@ -294,7 +294,7 @@ test('partitions in different versions are merged, split again and replayed (slo
   assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
 });
 
-test('a merge whose migration would throw is refused', async () => {
+test('a merge whose migration would throw is refused (slow)', async () => {
   let isBroken = false;
   const machine = secondWith((counts) => (isBroken ? assert.fail('odd') : inHundredths(counts)));
   await using cluster = await twoVersions(machine);
@@ -305,7 +305,7 @@ test('a merge whose migration would throw is refused', async () => {
   });
 });
 
-test('a node whose code lacks the version of a split that it has not stored starts, and loses nothing', async () => {
+test('a node whose code lacks the version of a split that it has not stored starts, and loses nothing (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2);
   await cluster.drive(cluster.node('a').splitPartition(1));
@@ -316,7 +316,7 @@ test('a node whose code lacks the version of a split that it has not stored star
   assert.equal((await cluster.drive(cluster.node('a').verify(2))).outcome, 'equal');
 });
 
-test('a backup from before the switch needs the old code, and a later one does not', async (t) => {
+test('a backup from before the switch needs the old code, and a later one does not (slow)', async (t) => {
   await using cluster = await countedCluster({ nodes: 1 });
   const early = await backedUp(t, cluster, 'a');
   await deploy(cluster, v2);

@@ -69,7 +69,7 @@ for (const how of ['by the request', 'before the request'] as const) {
   });
 }
 
-test('whoever votes does not campaign for an election timeout from when the vote was given, however slow its disk', async () => {
+test('whoever votes does not campaign for an election timeout from when the vote was given, however slow its disk (slow)', async () => {
   for (const seed of [1, 2, 3, 4, 5]) {
     const { cluster, a } = await played(seed);
     await using _ = cluster;

@@ -118,7 +118,7 @@ test('leadership moves where it is told to, and every node learns of it (slow)',
   assert.equal(unknown.status, 409);
 });
 
-test('status shows every partition with one leader, the system partition too', async (t) => {
+test('status shows every partition with one leader, the system partition too (slow)', async (t) => {
   const cluster = await openCluster(t);
   const status = await statusOf(urlAt(cluster, 1));
   assert.equal(status?.node, 'b');

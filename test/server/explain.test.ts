@@ -78,7 +78,7 @@ async function blamesC(nodes: readonly KommanderNode[], expected: Finding['cause
   }
 }
 
-test('a process that is gone, another secret and another cluster are told apart, from both sides', async (t) => {
+test('a process that is gone, another secret and another cluster are told apart, from both sides (slow)', async (t) => {
   const open = await opener(t);
   const secret = (letter: string): SecurityOptions => ({
     mode: 'shared-secret',
@@ -137,7 +137,7 @@ test('a disk is nearly full by its share or by its bytes, and a store that canno
   assert.equal(node.report().disk.space, undefined);
 });
 
-test('the command explains a cluster, a partition and a key, and refuses other parameters', async (t) => {
+test('the command explains a cluster, a partition and a key, and refuses other parameters (slow)', async (t) => {
   const data = mkdtempSync(path.join(tmpdir(), 'kommander-explain-'));
   const url = await singleServer(t, { wal: 'segment', data });
   t.after(() => rmSync(data, { recursive: true }));

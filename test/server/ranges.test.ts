@@ -111,7 +111,7 @@ function keysOf(count: number, prefix = 'k'): string[] {
 
 const looksUntilMerges = (calmPeriods + 1) * looksPerSurvey;
 
-test('a large partition is split into equal parts, which stay until they have become small', async (t) => {
+test('a large partition is split into equal parts, which stay until they have become small (slow)', async (t) => {
   const { node, machines, events, put, look } = await openStore(t, 1, {
     splitBytes: 20_000,
     partitionsMin: 3,

@@ -74,7 +74,7 @@ test('queries and waits leave the map as it is, and the first write makes the pa
   assert.equal(server.node.partitionMap().partitions.at(-1)?.machine, 'recipes');
 });
 
-test('keys, watches and the commands of operators take no notice of the partition of the recipes', async () => {
+test('keys, watches and the commands of operators take no notice of the partition of the recipes (slow)', async () => {
   const client = newClient();
   await Promise.all(['k/1', 'k/2', 'k/3'].map((key) => client.put(key, 'v')));
   const listed: string[] = [];
@@ -184,7 +184,7 @@ test('a repetition with an idempotency key gets the same lock, job and number', 
   assert.deepEqual(await call('POST locks/once/acquire', keyed('locks/once/acquire')), lost);
 });
 
-test('a token is of no use under another name', async () => {
+test('a token is of no use under another name (slow)', async () => {
   await call('POST queues/theirs/push', { body: '1' });
   const [lock, job] = [
     await call('POST locks/theirs/acquire'),
@@ -260,7 +260,7 @@ test('observers by HTTP and in the client see each leader of an election', async
   assert.deepEqual((await seen.next()).value, { token, value: 'other' });
 });
 
-test('many waits and writes of one client each get their own answer', async () => {
+test('many waits and writes of one client each get their own answer (slow)', async () => {
   const client = newClient();
   const names = Array.from({ length: 50 }, (_, at) => `idle ${at}`);
   const jobs = names.map((name) => client.queue(name).take());
@@ -344,7 +344,7 @@ test('upgrade status gives no advice about the code of built-in machines', async
   assert.doesNotMatch(stdout, / code /);
 });
 
-test('a restore counts only the partitions of the keys', async (t) => {
+test('a restore counts only the partitions of the keys (slow)', async (t) => {
   const root = await newDirectory(t);
   await call('POST sequences/restored/next');
   await runCommand(['backup', '--out', join(root, 'backup')], { KOMMANDER_URL: url });
@@ -354,7 +354,7 @@ test('a restore counts only the partitions of the keys', async (t) => {
   assert.match(restored.stdout, new RegExp(`--partitions ${length} `));
 });
 
-test('a batch with many large results is encoded line by line', async (t) => {
+test('a batch with many large results is encoded line by line (slow)', async (t) => {
   await call('POST queues/big/push?attempts=1', { body: JSON.stringify('x'.repeat(600_000)) });
   await call(`POST queues/big/fail?token=${(await call('POST queues/big/take')).token}`);
   const query = { op: 'recipe', call: { kind: 'queue.failed', name: 'big', offset: 0, limit: 1 } };

@@ -42,10 +42,10 @@ test('nodes join while partitions are split (slow)', () =>
 test('named machines get their partitions among faults, and keep their keys apart (slow)', () =>
   reach('named', ['writeForwarded'], 1_500));
 
-test('partitions fall asleep and wake up among faults', () =>
+test('partitions fall asleep and wake up among faults (slow)', () =>
   reach('idle', ['replicaWoken', 'crashAsleep']));
 
-test('a state machine that loses keys in a split is found out', async () => {
+test('a state machine that loses keys in a split is found out (slow)', async () => {
   const { violation } = await simulate(
     keyValueProof(1, 'ranges', {
       durationMs: 1_200,

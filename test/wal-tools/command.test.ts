@@ -287,7 +287,7 @@ test('a partition that vanished, or whose hard state is older than its log, is d
   });
 });
 
-test('a store whose restore from a backup was interrupted is not whole: no node opens it', async (t) => {
+test('a store whose restore from a backup was interrupted is not whole: no node opens it (slow)', async (t) => {
   const path = join(await newDirectory(t), 'store');
   const meta = new Map([['restoring', utf8Bytes('a hash')]]);
   await fillStore(path, (store) => store.write({ writes: [], meta, sync: true }));

@@ -231,7 +231,7 @@ test('blocks of a table that RocksDB refuses are skipped and reported with their
   assert.deepEqual([three?.lastIndex, three?.entryCount], [400, 400 - lost]);
 });
 
-test('a block that reaches over the end of a partition may have held its last entries', async (t) => {
+test('a block that reaches over the end of a partition may have held its last entries (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillStore(path, async (wal) => {
     for (const partitionId of [1, 2, 3]) {

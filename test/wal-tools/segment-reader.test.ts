@@ -162,7 +162,7 @@ test('damaged payloads are reported with their entries and file, and everything 
   assert.equal(partitions[0]?.hardState?.commitIndex, 3);
 });
 
-test('a record that is not whole, and a file that is missing, may have held anything', async (t) => {
+test('a record that is not whole, and a file that is missing, may have held anything (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillRuns(path);
   // 72 bytes before the first payload's text are the record's header, the run's and the first
@@ -254,7 +254,7 @@ test('records that were written over what is left of a footer are found', async 
   assert.deepEqual([damages, partitions[0]?.lastIndex], [[], 305]);
 });
 
-test('missing files at the end are reported if something proves that they existed', async (t) => {
+test('missing files at the end are reported if something proves that they existed (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillRuns(path);
   const names = await segmentsOf(path);

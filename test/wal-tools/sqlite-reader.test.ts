@@ -92,7 +92,7 @@ test('a whole store is found as it was written, and nothing of it changes (slow)
   assert.deepEqual([three?.firstIndex, three?.lastIndex, three?.entryCount], [1, 400, 400]);
 });
 
-test('what a killed node has only in its journal is found, and neither file changes', async (t) => {
+test('what a killed node has only in its journal is found, and neither file changes (slow)', async (t) => {
   const path = await killedStore(t);
   await useOwnTemporaryDirectory(t);
   assert.ok((await stat(join(path, journalName))).size > 0);
@@ -260,7 +260,7 @@ async function pageOf(path: string, text: string): Promise<number> {
   return at - (at % bytes.readUInt16BE(16));
 }
 
-test('a page of runs that SQLite refuses is skipped and reported with its entries', async (t) => {
+test('a page of runs that SQLite refuses is skipped and reported with its entries (slow)', async (t) => {
   const path = await threePartitions(t);
   await flipFile(join(path, databaseName), await pageOf(path, 'entry 200 '), 0xff);
   const before = await fingerprint(path);
@@ -296,7 +296,7 @@ test('a walk over rows that leads nowhere ends', () => {
   assert.deepEqual([gaps.length, walkCount], [gapsMax, gapsMax]);
 });
 
-test('a damaged name of metadata is reported', async (t) => {
+test('a damaged name of metadata is reported (slow)', async (t) => {
   const path = await threePartitions(t);
   // The row in the table, not the one in the index of names, which has no value behind the name.
   const file = join(path, databaseName);
@@ -308,7 +308,7 @@ test('a damaged name of metadata is reported', async (t) => {
   assert.ok(found.damageCount > 0);
 });
 
-test('a database that is invalid, truncated or missing is reported in plain words', async (t) => {
+test('a database that is invalid, truncated or missing is reported in plain words (slow)', async (t) => {
   const path = await threePartitions(t);
   const file = join(path, databaseName);
   const whole = await readFile(file);
@@ -333,7 +333,7 @@ test('a database that is invalid, truncated or missing is reported in plain word
   assert.match(gone.damages[0]?.what ?? '', /its journal is there/);
 });
 
-test('a store of which a node was killed before it had made its tables is whole and empty', async (t) => {
+test('a store of which a node was killed before it had made its tables is whole and empty (slow)', async (t) => {
   const path = await threePartitions(t);
   await rm(join(path, databaseName));
   await tamper(path, 'PRAGMA journal_mode = WAL');
@@ -387,7 +387,7 @@ test('a flipped bit anywhere in a database is reported, or changes nothing of wh
   assert.deepEqual(differences(clean, await survey(path)), []);
 });
 
-test('one partition of a SQLite store is read without the others', async (t) => {
+test('one partition of a SQLite store is read without the others (slow)', async (t) => {
   const path = await threePartitions(t);
   const reader = await readSqliteStore(path);
   const kinds: string[] = [];

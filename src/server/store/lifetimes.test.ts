@@ -82,7 +82,7 @@ async function hasLease(machine: KeyValueMachine): Promise<boolean> {
   return decode(leasesCodec, answer)[0] !== undefined;
 }
 
-test('keys end exactly at their times, while tables move and snapshots are taken', async () => {
+test('keys end exactly at their times, while tables move and snapshots are taken (slow)', async () => {
   const random = seededRandom(1);
   const log = new Log();
   const ends = new Map<string, number>();

@@ -92,7 +92,7 @@ test('a source that reaches the state is named, with its caller and the path', a
   }
 });
 
-test('a simulation names the source, whether its replicas have differed or not', async () => {
+test('a simulation names the source, whether its replicas have differed or not (slow)', async () => {
   const rare = await simulated(listWith(() => Math.random() < 1e-12));
   assert.match(rare, /depends on randomness\n.*\$\.marks\.get\('last'\)/);
   assert.match(await simulated(listWith(() => randomUUID())), /it calls crypto\.randomUUID\(\)/);
@@ -122,7 +122,7 @@ test('a query or a read that sorts the state is named, with the path', async () 
   await assert.rejects(inOrder, /changes the state at \$\.items\[0\]/);
 });
 
-test('a machine that only measures its time passes, and the true functions come back', async () => {
+test('a machine that only measures its time passes, and the true functions come back (slow)', async () => {
   const globals = () => [Date, Date.now, Math.random, randomUUID, process.hrtime];
   const before = globals();
   let spentMs = 0;

@@ -150,7 +150,7 @@ test('a list is judged as trying every order judges it, with hints and without (
   );
 });
 
-test('a counter, whose operations are alike, is judged as trying every order judges it', () => {
+test('a counter, whose operations are alike, is judged as trying every order judges it (slow)', () => {
   interface Add {
     readonly add: number;
   }
@@ -172,7 +172,7 @@ test('a counter, whose operations are alike, is judged as trying every order jud
   );
 });
 
-test('a lock, which cannot always be taken, is judged as trying every order judges it', () => {
+test('a lock, which cannot always be taken, is judged as trying every order judges it (slow)', () => {
   const lock: SequentialModel<string | undefined, { take: boolean; who: string }, object> = {
     init: () => undefined,
     step: (holder, { take, who }) => {

@@ -286,7 +286,7 @@ test('a few large or far entries do not make a state seem to need much heap', ()
   assert.ok((machine.memoryUse?.().spareHeapBytes ?? 0) < 2_000_000);
 });
 
-test('a restored state needs the spare heap that it needed before', async () => {
+test('a restored state needs the spare heap that it needed before (slow)', async () => {
   const machine = holding(list(50_000, (at) => (at % 4 === 0 ? [] : [at])));
   const bytes = await snapshotOf(machine);
   const before = machine.memoryUse?.().spareHeapBytes ?? 0;

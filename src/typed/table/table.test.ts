@@ -124,7 +124,7 @@ test('rows may come in any order and with white space, and a broken table is ref
     assert.throws(() => dataCodec.decode(utf8Bytes(broken)), MalformedBytesError, broken);
 });
 
-test('reading takes steps, also for one long piece and for the references at its end', () => {
+test('reading takes steps, also for one long piece and for the references at its end (slow)', () => {
   const bytes = dataCodec.encode(new Set(list(100_000, () => [])));
   const reader = new TableReader(bytes.length);
   assert.ok([...reader.read(bytes)].length >= bytes.length / 65_536 - 1);

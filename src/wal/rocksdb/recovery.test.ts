@@ -31,7 +31,7 @@ async function writeAside(path: string, bytes: Uint8Array): Promise<void> {
   await writeFile(join(path, 'recovering', '000004.log'), bytes);
 }
 
-test('a mark is found at any place of a log, also where pieces of the log meet', async () => {
+test('a mark is found at any place of a log, also where pieces of the log meet (slow)', async () => {
   await inDirectory(async (path) => {
     const bytes = new Uint8Array(4_194_304 * 2 + 500);
     const mark = markBytes(8);

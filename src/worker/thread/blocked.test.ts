@@ -50,7 +50,7 @@ async function ledPair(t: TestContext) {
   return { clock, host: hosts[0] as Host };
 }
 
-test('after ten election timeouts in a row, the node hands its leaderships over and counts as slow', async (t) => {
+test('after ten election timeouts in a row, the node hands its leaderships over and counts as slow (slow)', async (t) => {
   const { clock, host } = await ledPair(t);
   const { channel, wake } = blockedApplication();
   const node = nodeOf(host);

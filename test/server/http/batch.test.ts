@@ -38,7 +38,7 @@ async function fakeServer(
   return { url: `http://${api.endpoint}`, service };
 }
 
-test('batches on a real node', async (t) => {
+test('batches on a real node (slow)', async (t) => {
   const url = await singleServer(t);
 
   await t.test('a group is checked as a whole', async () => {

@@ -25,7 +25,7 @@ async function opened(t: TestContext) {
   return { node: server.node, url, send, client: createClient({ urls: [url] }) };
 }
 
-test('a repeated put gets its first answer, also when its lease has ended since', async (t) => {
+test('a repeated put gets its first answer, also when its lease has ended since (slow)', async (t) => {
   const { client, send, url } = await opened(t);
   const lease = await client.lease();
   const put = (key: string, headers = {}) =>

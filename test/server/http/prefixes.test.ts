@@ -139,7 +139,7 @@ async function denialOf(token: string, line: string, body?: unknown): Promise<st
   return /PERMISSION_DENIED.*"reason":"([\w-]+)"/s.exec(await response.text())?.[1];
 }
 
-test('a route is closed to limited tokens unless this file says that it is open', async () => {
+test('a route is closed to limited tokens unless this file says that it is open (slow)', async () => {
   for (const route of Object.keys(httpRoutes)) {
     if (forEverybody.includes(route)) continue;
     const line = route.replace(/\{\w+\}/, '1');

@@ -111,7 +111,7 @@ test('one branch runs, each step sees those before it, and all writes get one ve
   await assert.rejects(run('third'), { code: 'LEASE_NOT_FOUND' });
 });
 
-test('a transaction that is misspelt, too large or spread over partitions writes nothing', async () => {
+test('a transaction that is misspelt, too large or spread over partitions writes nothing (slow)', async () => {
   const put = { op: 'put', key: 'bad/written', value: '' } as const;
   for (const [body, argument] of [
     [[put], 'body'],
@@ -166,7 +166,7 @@ test('a range is listed and deleted by its bounds, and no bound may be empty', a
   assert.deepEqual(await response.json(), { deleted: 3, cursor: null, truncated: false });
 });
 
-test('any key and value, and the time of its expiry, survive an export and an import', async () => {
+test('any key and value, and the time of its expiry, survive an export and an import (slow)', async () => {
   await client.deleteRange({ all: true });
   const texts = [
     '..',

@@ -72,7 +72,7 @@ test('a client that knows the authority of a node asks it over TLS 1.3, and othe
   await assert.rejects(ask(`${elsewhere}/v1/status`, credentials), { code: 'TRANSPORT_FAILED' });
 });
 
-test('with mutual TLS a certificate of the authority is asked for, but for health checks', async (t) => {
+test('with mutual TLS a certificate of the authority is asked for, but for health checks (slow)', async (t) => {
   const directory = await certificates(t);
   const caFile = path.join(directory, 'ca.pem');
   const { url } = await openTls(t, { mode: 'mtls', files: { ...filesIn(directory), caFile } });

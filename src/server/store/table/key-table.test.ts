@@ -99,7 +99,7 @@ function filled(): KeyTable {
   return table;
 }
 
-test('a pair of 113 bytes takes under 160, and deletes all over the table give them back', async () => {
+test('a pair of 113 bytes takes under 160, and deletes all over the table give them back (slow)', async () => {
   const before = await settledBlockBytes();
   const table = filled();
   assert.ok((await settledBlockBytes()) - before < 160 * keyCount);
@@ -110,7 +110,7 @@ test('a pair of 113 bytes takes under 160, and deletes all over the table give t
   table.abandon();
 });
 
-test('a move frees the former table as it goes, except what a snapshot still needs', async () => {
+test('a move frees the former table as it goes, except what a snapshot still needs (slow)', async () => {
   const before = await settledBlockBytes();
   const outside = filled();
   const pageCount = outside.branches().flat().length;

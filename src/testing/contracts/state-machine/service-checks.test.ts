@@ -11,7 +11,7 @@ import { firingsMax } from './service-checks.ts';
 const initial = () => ({ free: 10, log: [] as number[] });
 const Count = v.pipe(v.string(), v.transform(Number));
 
-test('a service that uses its context passes, and a timer that repeats itself ends', async () => {
+test('a service that uses its context passes, and a timer that repeats itself ends (slow)', async () => {
   const times = new Set<number>();
   const machine = defineMachine({
     initial,

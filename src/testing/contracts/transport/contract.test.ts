@@ -67,7 +67,8 @@ for (const [name, make] of Object.entries(networkTransports)) {
       {
         test(rule, body) {
           if (security !== undefined && !isChosen()) return;
-          test(`${name} ${how}: ${rule}`, { timeout: 20_000 }, body);
+          const mark = security === undefined ? '' : ' (slow)';
+          test(`${name} ${how}: ${rule}${mark}`, { timeout: 20_000 }, body);
         },
       },
       async () => ({
