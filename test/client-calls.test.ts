@@ -253,7 +253,7 @@ test(
   },
 );
 
-test('the health service says whether the node takes part', waiting, async () => {
+test('the health service says whether the node takes part (slow)', waiting, async () => {
   await using alone = await openCluster(['a', 'b'], { running: 1 });
   await using whole = await openCluster(['a']);
   await must(whole.nodes[0], 'a runs').waitForLeader(1);

@@ -18,7 +18,7 @@ function anyCount(source: string): number {
   return count;
 }
 
-test('no public type is any', () => {
+test('no public type is any (slow)', () => {
   assert.equal(anyCount('/** any */ export type Loose = Map<"any", any>;'), 1);
   const { exports } = JSON.parse(read('package.json')) as { exports: Record<string, string> };
   const files = declarationsOf(Object.values(exports).filter((file) => file.endsWith('.js')));

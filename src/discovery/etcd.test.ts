@@ -96,7 +96,7 @@ async function startEtcd(): Promise<EtcdBackend> {
 
 registryRules('etcd (slow)', skip, startEtcd);
 
-test('etcd: a lease that was revoked is replaced by another one', {
+test('etcd: a lease that was revoked is replaced by another one (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

@@ -241,7 +241,7 @@ test('a process that claims the id of this node is reported, once, and not belie
   ]);
 });
 
-test('a flood of made-up nodes makes few reports and a bounded list', async (t) => {
+test('a flood of made-up nodes makes few reports and a bounded list (slow)', async (t) => {
   const { clock, say, reports, observed, discovery } = await listener(t);
   for (let batch = 0; batch < 25; batch++) {
     const flood = Array.from({ length: 50 }, (_, at) =>

@@ -80,7 +80,7 @@ async function startRedis(how = redisCommand): Promise<RedisBackend> {
 
 registryRules('redis (slow)', skip, () => startRedis());
 
-test('redis: keys of other types, and what is no text, are left out', {
+test('redis: keys of other types, and what is no text, are left out (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -99,7 +99,7 @@ test('redis: keys of other types, and what is no text, are left out', {
   );
 });
 
-test('redis: ids whose entries have expired leave the index', {
+test('redis: ids whose entries have expired leave the index (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -110,7 +110,7 @@ test('redis: ids whose entries have expired leave the index', {
   await until(async () => String(await redis.command('SMEMBERS', indexKey)) === 'a');
 });
 
-test('redis: an index that is no set is a failure that says so', {
+test('redis: an index that is no set is a failure that says so (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -126,7 +126,10 @@ test('redis: an index that is no set is a failure that says so', {
   await a.knows({});
 });
 
-test('redis: no more entries are read than are believed', { skip, timeout: 60_000 }, async () => {
+test('redis: no more entries are read than are believed (slow)', {
+  skip,
+  timeout: 60_000,
+}, async () => {
   await using redis = await startRedis();
   const fill = `for at = 1, ${2 * entriesMax} do
     redis.call('sadd', KEYS[1], 'n' .. at)
@@ -156,7 +159,7 @@ test('redis: a wrong password is a failure that says so, without the password', 
   }
 });
 
-test('redis: the rights in the documentation are those that are needed, and no more', {
+test('redis: the rights in the documentation are those that are needed, and no more (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -317,7 +320,7 @@ test('redis: over TLS the server is told which name is meant, unless that is an 
   assert.deepEqual([...new Set(names)], ['localhost']);
 });
 
-test('redis: of several servers the next one is asked when one fails', {
+test('redis: of several servers the next one is asked when one fails (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {

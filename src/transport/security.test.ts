@@ -260,7 +260,7 @@ rule(
 );
 
 rule(
-  'a node with the key of another node is refused, as caller and when called',
+  'a node with the key of another node is refused, as caller and when called (slow)',
   async ({ secured }, t) => {
     const directory = directoryFor(t);
     const nodes = ['a', 'b', 'c'];
@@ -289,7 +289,7 @@ rule(
   },
 );
 
-test('with mtls a caller without a valid certificate gets no answer, whatever it asks', {
+test('with mtls a caller without a valid certificate gets no answer, whatever it asks (slow)', {
   timeout,
 }, async (t) => {
   const directory = directoryFor(t);

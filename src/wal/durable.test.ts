@@ -33,7 +33,7 @@ walContract(
   { seeds: [1] },
 );
 
-test('a directory is opened with the engine that wrote it, even if a new one would get another engine', async (t) => {
+test('a directory is opened with the engine that wrote it, even if a new one would get another engine (slow)', async (t) => {
   const path = await folder(t);
   for (const engine of Object.keys(durableEngines) as DurableEngineName[]) {
     const directory = join(path, engine);

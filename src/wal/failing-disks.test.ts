@@ -156,7 +156,7 @@ test('only the last segment has a witness, and it is not reported as a torn writ
   await walOn(disk.attach(survivor)).open({ damaged() {}, cut: () => assert.fail('it is whole') });
 });
 
-test('RocksDB reports a spoiled end of its log, and no other', () =>
+test('RocksDB reports a spoiled end of its log, and no other (slow)', () =>
   inDirectory(async (parent) => {
     const [path, copy] = [join(parent, 'store'), join(parent, 'copy')];
     const cuts: UnreadableEnd[] = [];

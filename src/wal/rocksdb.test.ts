@@ -155,7 +155,7 @@ test('a batch is one write, synced exactly when it says so', async () => {
   });
 });
 
-test('after a failed write the store stays failed, and nothing is retried', async () => {
+test('after a failed write the store stays failed, and nothing is retried (slow)', async () => {
   await inDirectory(async (path) => {
     let callCount = 0;
     const library = await libraryWith((handle) => ({
@@ -340,7 +340,7 @@ const damages: readonly {
 ];
 
 for (const { name, says, operations } of damages) {
-  test(`a store is refused when ${name}`, async () => {
+  test(`a store is refused when ${name} (slow)`, async () => {
     await inDirectory(async (path) => {
       await writeThreeRuns(path);
       const wal = rocksdbWal({ path });
@@ -413,7 +413,7 @@ async function damageLog(path: string, index: number): Promise<void> {
   await writeFile(log, bytes);
 }
 
-test('damage in the middle of the log is reported at every open, not removed like a torn write', async () => {
+test('damage in the middle of the log is reported at every open, not removed like a torn write (slow)', async () => {
   await inDirectory(async (path) => {
     const killed = await writeAndKill(path, { synced: 90, last: 90 });
     await damageLog(killed, 20);
@@ -424,7 +424,7 @@ test('damage in the middle of the log is reported at every open, not removed lik
   });
 });
 
-test('damage to the last batch of a properly closed store does not count as a torn write', async () => {
+test('damage to the last batch of a properly closed store does not count as a torn write (slow)', async () => {
   await inDirectory(async (path) => {
     for (const counts of [
       { synced: 10, last: 10 },

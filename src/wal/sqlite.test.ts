@@ -214,7 +214,7 @@ test('a store of another engine or of a newer version is refused', async () => {
   });
 });
 
-test('creating a store continues after an interruption', async () => {
+test('creating a store continues after an interruption (slow)', async () => {
   await inDirectory(async (path) => {
     await writeFile(join(path, 'KOMMANDER.draft'), 'komm');
     const wal = await opened(path);

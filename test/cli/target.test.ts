@@ -27,7 +27,7 @@ function echoingNode(t: TestContext, name: string): Promise<string> {
   );
 }
 
-test('a flag wins over a variable and the default profile, and no token goes to another cluster', async (t) => {
+test('a flag wins over a variable and the default profile, and no token goes to another cluster (slow)', async (t) => {
   const [a, b, c] = [
     await echoingNode(t, 'a'),
     await echoingNode(t, 'b'),

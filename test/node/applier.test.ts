@@ -8,7 +8,7 @@ import type { NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { CommittedEntry, StateMachine } from '../../src/ports/state-machine.ts';
 import { nodeCluster, text } from '../support/node-cluster.ts';
 
-test('entries are applied in order, in batches, with the results of their own', async () => {
+test('entries are applied in order, in batches, with the results of their own (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');

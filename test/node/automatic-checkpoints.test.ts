@@ -68,7 +68,7 @@ test('a log that has grown by the number of entries gets one checkpoint, which c
   }
 });
 
-test('what was written before a checkpoint does not count for the next one', async () => {
+test('what was written before a checkpoint does not count for the next one (slow)', async () => {
   await using cluster = nodeCluster({
     nodes: 1,
     settings: { checkpointEntries: 50 },
@@ -85,7 +85,7 @@ test('what was written before a checkpoint does not count for the next one', asy
   assert.equal(logOf(cluster, 'a').entriesSinceCheckpoint, 40);
 });
 
-test('a log that has grown by the number of bytes gets a checkpoint', async () => {
+test('a log that has grown by the number of bytes gets a checkpoint (slow)', async () => {
   await using cluster = nodeCluster({ settings: { checkpointBytes: 50_000 } });
   await cluster.openAll();
   await write(cluster, 4, { data: 'x'.repeat(10_000) });
@@ -95,7 +95,7 @@ test('a log that has grown by the number of bytes gets a checkpoint', async () =
   await cluster.until(() => madeByAll(cluster).length > 0, 'a checkpoint is made');
 });
 
-test('each of the two bounds is off when it is 0', async () => {
+test('each of the two bounds is off when it is 0 (slow)', async () => {
   const settings = { checkpointBytes: 0, checkpointEntries: 0 };
   await using cluster = nodeCluster({ nodes: 1, settings });
   await cluster.openAll();

@@ -46,6 +46,6 @@ test('a follower on which a read waits applies at once', async () => {
   assert.equal(await storedAhead(16, { isReading: true }), 0);
 });
 
-test('entries wait for a slow disk only until the next tick', async () => {
+test('entries wait for a slow disk only until the next tick (slow)', async () => {
   assert.equal(await storedAhead(16, { syncMs: 3 * testSettings.tickMs }), 0);
 });

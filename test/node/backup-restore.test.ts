@@ -117,7 +117,7 @@ test('a partition without a state machine is copied as its log; changes of old m
   await write(fresh, 'new');
 });
 
-test('a state machine that cannot give its state gets the whole log again', async (t) => {
+test('a state machine that cannot give its state gets the whole log again (slow)', async (t) => {
   const given = new Map<string, string[]>();
   const machine = (nodeId: string): StateMachine => {
     const texts: string[] = [];

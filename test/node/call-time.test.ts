@@ -114,7 +114,7 @@ test('the timeout and the signal end a call during its schema, and nothing is wr
   assert.equal(await cluster.drive(total()), 0);
 });
 
-test('a call has only the rest of its timeout after its schema', async () => {
+test('a call has only the rest of its timeout after its schema (slow)', async () => {
   await using cluster = await tills();
   cluster.isolate(['b']);
   cluster.delay.ms = 200;

@@ -135,7 +135,7 @@ test('a partition without a state machine begins at the checkpoint after a resta
   assert.equal(compactedIndex(cluster, 'a'), 0);
 });
 
-test("partition 0's snapshot keeps the roster and the partition map", async () => {
+test("partition 0's snapshot keeps the roster and the partition map (slow)", async () => {
   await using cluster = nodeCluster({ partitions: 3, settings: { trailingEntries: 0 } });
   await cluster.openAll();
   await cluster.leader(0);

@@ -41,7 +41,7 @@ test('a leader hands over at every moment of its quorum check (slow)', async () 
   }
 });
 
-test('a leader closes in time while others keep passing writes on to it, and each of them is answered', async () => {
+test('a leader closes in time while others keep passing writes on to it, and each of them is answered (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -184,7 +184,7 @@ function slowMachine(): {
   return { machine: (nodeId) => ({ apply: () => (nodeId === 'b' ? work() : undefined) }), atWork };
 }
 
-test('a node is closed when its state machine has finished what it was at, and gets nothing more', async () => {
+test('a node is closed when its state machine has finished what it was at, and gets nothing more (slow)', async () => {
   const { machine, atWork } = slowMachine();
   await using cluster = nodeCluster({ machine });
   await cluster.openAll();

@@ -176,7 +176,7 @@ test('compareReplicas: false leaves only verify (slow)', async () => {
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'equal');
 });
 
-test('replicas that are written without a pause are compared at one index', async () => {
+test('replicas that are written without a pause are compared at one index (slow)', async () => {
   await using cluster = await opened();
   let isWriting = true;
   const writers = cluster.nodeIds.map(async (nodeId) => {
@@ -203,7 +203,7 @@ test('more comparisons at once than a replica keeps raise no alarm', async () =>
   assert.ok(outcomes.includes('equal') && !outcomes.includes('different'), outcomes.join());
 });
 
-test('a replica that is down or stuck is named, and a difference outlasts its silence', async () => {
+test('a replica that is down or stuck is named, and a difference outlasts its silence (slow)', async () => {
   await using cluster = await opened();
   await cluster.write('one');
   cluster.machineOf('c').words.push('stray');

@@ -122,7 +122,7 @@ for (const [name, threaten] of Object.entries(threats)) {
   });
 }
 
-test('sessions follow their keys through a split and a merge in memory', async () => {
+test('sessions follow their keys through a split and a merge in memory (slow)', async () => {
   await using cluster = await copyingCluster();
   const node = cluster.node('a');
   const writeAll = (): Promise<unknown[]> =>

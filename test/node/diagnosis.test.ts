@@ -164,7 +164,7 @@ test('one cut link blames neither of its nodes', async () => {
   await assertFound(cluster, 'b', ['link-cut', 'no-report c']);
 });
 
-test('a partition whose only replica is on a missing node is found, and the others are not concerned', async () => {
+test('a partition whose only replica is on a missing node is found, and the others are not concerned (slow)', async () => {
   await using cluster = await running({ partitions: 2 });
   await cluster.drive(cluster.node('a').setMembers({ a: 'none', b: 'none' }, { partitions: [2] }));
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
@@ -182,7 +182,7 @@ test('a partition whose only replica is on a missing node is found, and the othe
   );
 });
 
-test('voters that hear each other and elect nobody are found, but not during a usual election', async () => {
+test('voters that hear each other and elect nobody are found, but not during a usual election (slow)', async () => {
   await using cluster = nodeCluster();
   cluster.network.dropWhen(({ frame }) => {
     Object.assign(frame, { items: frame.items.filter(({ kind }) => kind !== 'raft') });
@@ -341,7 +341,7 @@ test('a node explains itself while it forms and after it has failed, but not onc
   await assert.rejects(node.explain(), { code: 'NODE_CLOSED' });
 });
 
-test('a state machine that hangs is slow, and one that throws has stopped its replica', async () => {
+test('a state machine that hangs is slow, and one that throws has stopped its replica (slow)', async () => {
   const applying = Promise.withResolvers<undefined>();
   await using cluster = await running({
     machine: (nodeId) => ({ apply: () => (nodeId === 'c' ? applying.promise : undefined) }),
@@ -356,7 +356,7 @@ test('a state machine that hangs is slow, and one that throws has stopped its re
   assert.ok(found.length < 2 * messageLengthMax);
 });
 
-test('a long log names the hold that keeps it, also on a follower', async () => {
+test('a long log names the hold that keeps it, also on a follower (slow)', async () => {
   await using cluster = await running({
     machine: undefined,
     settings: { checkpointEntries: 5, trailingEntries: 2 },

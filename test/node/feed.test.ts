@@ -224,7 +224,7 @@ test('a feed says so when only an earlier release has its partition', async () =
   await assert.rejects(cluster.drive(feed.next()), { code: 'UPGRADE_NEEDED' });
 });
 
-test('a query can name the replica that answers', async () => {
+test('a query can name the replica that answers (slow)', async () => {
   await using cluster = await counterCluster({}, (machine, nodeId) => ({
     ...machine,
     query: () => text(nodeId),

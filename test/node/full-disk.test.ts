@@ -95,7 +95,7 @@ test('what a full disk refused is handed over again, first in line, after a paus
   assert.ok(disk.batches.some((batch) => batch !== refused && entryCountOf(batch) === 1));
 });
 
-test('what comes while a write is refused is stored behind it', async () => {
+test('what comes while a write is refused is stored behind it (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -268,7 +268,7 @@ test('a node does not open on a full disk, and opens with everything once there 
   assert.deepEqual(textsOf(cluster, 'a'), ['kept']);
 });
 
-test('a cluster that forms while a disk is full keeps the genesis for when there is room', async () => {
+test('a cluster that forms while a disk is full keeps the genesis for when there is room (slow)', async () => {
   await using cluster = nodeCluster();
   for (const nodeId of ['a', 'c']) await cluster.open(nodeId);
   const { disk } = cluster.seat('c');

@@ -25,7 +25,7 @@ async function mailsOf(cluster: Cluster): Promise<unknown> {
 }
 
 for (const store of stores) {
-  test(`in ${store}, refusals push out only refusals`, async () => {
+  test(`in ${store}, refusals push out only refusals (slow)`, async () => {
     await using cluster = await outbox({ store, journal: { keptBytes: 1_024 } });
     const node = cluster.node('a');
     await cluster.send('say', ['a1']);

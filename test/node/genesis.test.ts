@@ -71,7 +71,7 @@ test('nodes with different member lists refuse each other', async () => {
   assert.ok(cluster.seat('b').observed.some(({ level }) => level === 'warn' || level === 'error'));
 });
 
-test('nodes with different numbers of partitions refuse each other', async () => {
+test('nodes with different numbers of partitions refuse each other (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.open('a');
   await cluster.open('b', { partitions: 2 });
@@ -232,7 +232,7 @@ test('two emptied disks of three do not make a new cluster (slow)', async () => 
   assert.equal(cluster.node('a').leaderOf(1), undefined);
 });
 
-test('a node that was refused does not form a cluster with those who do not know of it yet', async () => {
+test('a node that was refused does not form a cluster with those who do not know of it yet (slow)', async () => {
   await using cluster = nodeCluster();
   const { network } = cluster;
   await cluster.open('a');
@@ -259,7 +259,7 @@ test('a node that was refused does not form a cluster with those who do not know
   assert.equal(state(cluster, 'b'), 'refused');
 });
 
-test('a member that comes back with another disk is not listened to, though nobody has told it yet', async () => {
+test('a member that comes back with another disk is not listened to, though nobody has told it yet (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');

@@ -115,7 +115,7 @@ for (const [from, to, repeated] of [
   ['a', 'c', true],
   ['c', 'a', false],
 ] as const) {
-  test(`a group whose ${repeated ? 'answer' : 'request'} is lost before a split takes effect once, at the owner of each key`, async () => {
+  test(`a group whose ${repeated ? 'answer' : 'request'} is lost before a split takes effect once, at the owner of each key (slow)`, async () => {
     await using cluster = await counterCluster();
     for (const partitionId of [0, 1]) await cluster.makeLeader('a', partitionId);
     cluster.network.setLink(from, to, 'drop');

@@ -59,7 +59,7 @@ test('a cluster grows from one node to five under writes, by log and by snapshot
   }
 });
 
-test('a node takes writes and reads as soon as it is open', async () => {
+test('a node takes writes and reads as soon as it is open (slow)', async () => {
   await using cluster = await running();
   const node = await cluster.open('d', through(cluster, 'b'));
   assert.equal(rosterOf(cluster, 'd'), 'a b c d:joining');
@@ -209,7 +209,7 @@ test('a member that asks to join with an emptied disk waits for its readmission 
   await cluster.until(() => membersOf(cluster, 'd').join() === 'abcd/,abcd/,abcd/', 'd votes');
 });
 
-test('the only first member, started on an emptied disk, stops and does not disturb those who joined it', async () => {
+test('the only first member, started on an emptied disk, stops and does not disturb those who joined it (slow)', async () => {
   await using cluster = await running(3, 1);
   await joinAll(cluster, 'bc');
   await cluster.crash('a');
@@ -222,7 +222,7 @@ test('the only first member, started on an emptied disk, stops and does not dist
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('on')));
 });
 
-test('nodes join and leave only when the last member was upgraded', async () => {
+test('nodes join and leave only when the last member was upgraded (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4, firstMembers: 3 });
   for (const nodeId of ['a', 'b']) await cluster.open(nodeId);
   await cluster.open('c', { transport: withoutRoster(cluster.network.transport()) });
@@ -267,7 +267,7 @@ test('new addresses are committed, and known after a restart of all nodes with t
   await cluster.drive(cluster.node('c').replicate(1, 'put', text('found')));
 });
 
-test('nodes that have all moved find each other by a discovery that knows only addresses', async () => {
+test('nodes that have all moved find each other by a discovery that knows only addresses (slow)', async () => {
   await using cluster = await running(3);
   for (const nodeId of cluster.nodeIds) await cluster.crash(nodeId);
   const endpoints = ['127.0.0.1:11', '127.0.0.1:12', '127.0.0.1:13'];
@@ -301,7 +301,7 @@ test('members remember across restarts that a node went back to an earlier versi
   await joinAll(cluster, 'd');
 });
 
-test('members that have all moved find each other through a node that waits to join', async () => {
+test('members that have all moved find each other through a node that waits to join (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 3, firstMembers: 1 });
   await cluster.openAll();
   await joinAll(cluster, 'b');

@@ -166,7 +166,7 @@ test('a replica that lags answers local reads, and local queries when it is cut 
   assert.equal(await lastOf(cluster, 'c', { consistency: 'local' }), '');
 });
 
-test('a retried write waits for a leader with a full disk to hand over, but not when all are full', async () => {
+test('a retried write waits for a leader with a full disk to hand over, but not when all are full (slow)', async () => {
   await using cluster = await ward();
   const write = () => cluster.node('b').replicate(1, 't', text('x'), { retry: true });
   await cluster.drive(write());
@@ -204,7 +204,7 @@ test('the health of gRPC needs a node that keeps up and has no stopped replica',
   );
 });
 
-test('a replica whose restore takes long lags, and its queries go to the leader', async () => {
+test('a replica whose restore takes long lags, and its queries go to the leader (slow)', async () => {
   await using cluster = await ward();
   cluster.isolate(['c'], 'cut');
   await cluster.write('one');
@@ -265,7 +265,7 @@ test('nodes whose disks are all full stay ready, since they serve reads (slow)',
   assert.equal(cluster.unready(), '');
 });
 
-test('a follower with a full disk notices that it has lost its leader', async () => {
+test('a follower with a full disk notices that it has lost its leader (slow)', async () => {
   await using cluster = await ward();
   cluster.seat('c').disk.fill();
   await cluster.write('one');
@@ -366,7 +366,7 @@ function recipesOf(cluster: NodeCluster, nodeId: string) {
   return openRecipes(cluster.node(nodeId), { clock: must(cluster.seat(nodeId).clock, 'it runs') });
 }
 
-test('a lease is not held after a suspend, and its signal follows without the cluster', async () => {
+test('a lease is not held after a suspend, and its signal follows without the cluster (slow)', async () => {
   await using cluster = await ward({ settings: { stateMachine: recipeMachine } });
   const c = recipesOf(cluster, 'c');
   const acquire = (name: string) => cluster.drive(c.lock(name, { leaseMs: 1_200 }).acquire());

@@ -81,7 +81,7 @@ test('leadership is not handed to a stranger, nor to a node that is out of reach
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('x')));
 });
 
-test('a transfer is not refused just after a quorum check', async () => {
+test('a transfer is not refused just after a quorum check (slow)', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');

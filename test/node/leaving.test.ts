@@ -62,7 +62,7 @@ test('a list of the wanted nodes moves the cluster to others without an election
   assert.deepEqual([again.steps, again.removed], [[], []]);
 });
 
-test('a node that was removed while it was down learns it, and changes no term', async () => {
+test('a node that was removed while it was down learns it, and changes no term (slow)', async () => {
   await using cluster = await running(4);
   await cluster.crash('c');
   await cluster.drive(cluster.node('b').setMembers({ c: 'removed' }));
@@ -211,7 +211,7 @@ test('a removal that was overtaken leaves alone a new node with the same name (s
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
 });
 
-test('no vote is taken away while the remaining majority would need a voter that is behind', async () => {
+test('no vote is taken away while the remaining majority would need a voter that is behind (slow)', async () => {
   await using cluster = await running(4, 4);
   const node = cluster.node('a');
   cluster.network.setLink('a', 'b', 'drop');

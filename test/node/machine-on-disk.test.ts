@@ -204,7 +204,7 @@ test('members that changed behind what the machine has keep their place: the nex
   assert.deepEqual(cluster.node('a').status().partitions[1]?.confState.voters, [1, 2]);
 });
 
-test('a replica that is far behind makes its leader take one snapshot, and a restart of it restores nothing', async () => {
+test('a replica that is far behind makes its leader take one snapshot, and a restart of it restores nothing (slow)', async () => {
   const { cluster, disk } = onDisk();
   await using _ = cluster;
   await cluster.openAll();

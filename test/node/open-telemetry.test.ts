@@ -98,7 +98,7 @@ test("a write is one child of its caller's span: on the leader, forwarded, and w
   }
 });
 
-test('the span of a retried write has all attempts, and that of a failed one its code', async (t) => {
+test('the span of a retried write has all attempts, and that of a failed one its code (slow)', async (t) => {
   const spans = recordSpans(t);
   await using cluster = await ledCluster();
   cluster.isolate(['a']);
@@ -154,7 +154,7 @@ test('a provider that fails is logged once, and the node works without it', asyn
   );
 });
 
-test('a provider that is registered late gets the same metrics as `metrics()`', async (t) => {
+test('a provider that is registered late gets the same metrics as `metrics()` (slow)', async (t) => {
   await using cluster = await ledCluster();
   const node = cluster.node('a');
   const collect = recordMetrics(t);

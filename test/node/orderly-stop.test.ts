@@ -120,7 +120,7 @@ test('feeds keep their entries and outcomes, and stops do not put the checkpoint
   assert.equal(await sumUnder(cluster, 'a', once), 35);
 });
 
-test('a snapshot that fails or never ends costs the stop a bounded time, and no write', async () => {
+test('a snapshot that fails or never ends costs the stop a bounded time, and no write (slow)', async () => {
   for (const snapshot of [() => assert.fail('odd'), () => new Promise<never>(() => {})]) {
     const stateMachine = () => ({ ...once(), snapshot });
     await using cluster = await opened({ settings: { stateMachine } });

@@ -26,7 +26,7 @@ function tapped(inner: Transport, tap: (receive: Receive) => Receive): Transport
   };
 }
 
-test('an answer of an earlier leader that arrives while a snapshot is restored stops nobody', async () => {
+test('an answer of an earlier leader that arrives while a snapshot is restored stops nobody (slow)', async () => {
   let finishRestore: (() => void) | undefined;
   await using cluster = nodeCluster({
     settings: { trailingEntries: 0, proposalTimeoutMs: 600_000 },

@@ -66,7 +66,7 @@ test('callers on different nodes get different partitions, and the status has th
   assert.throws(() => node.status({ limit: -1 }), { code: 'INVALID_ARGUMENT' });
 });
 
-test('the map does not change before every node is known to be upgraded', async () => {
+test('the map does not change before every node is known to be upgraded (slow)', async () => {
   await using cluster = await counterCluster();
   const earlier = withoutMap(cluster.network.transport());
   await cluster.restart('c', { transport: earlier });
@@ -118,7 +118,7 @@ test('a node that is removed during splits stays in none of the new partitions (
   );
 });
 
-test('a state machine that cannot be created stops only the new replica', async () => {
+test('a state machine that cannot be created stops only the new replica (slow)', async () => {
   await using cluster = await counterCluster({}, (machine, nodeId, id) =>
     nodeId === 'c' && id === 2 ? assert.fail('no room') : machine,
   );
@@ -169,7 +169,7 @@ test('a call that was aborted changes nothing, also on the leader of partition 0
   assert.deepEqual(node.partitionIds(), [0, 1, 2]);
 });
 
-test('a learner that gets its vote while a partition is being created votes there too', async (t) => {
+test('a learner that gets its vote while a partition is being created votes there too (slow)', async (t) => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a', 0);

@@ -74,7 +74,7 @@ for (const lost of ['ab ac', 'ba ca', 'ab ac ba ca']) {
   });
 }
 
-test('a follower that does not hear the leader gets no vote from one that sleeps', async () => {
+test('a follower that does not hear the leader gets no vote from one that sleeps (slow)', async () => {
   await using cluster = await sleeping();
   const before = terms(cluster);
   cluster.network.setLink('a', 'c', 'drop');
@@ -93,7 +93,7 @@ test('a replica that never campaigns learns its leader again after a restart, an
   await assertSettles(cluster);
 });
 
-test('the followers wake when their leader steps down for a disk that another partition found stalled', async () => {
+test('the followers wake when their leader steps down for a disk that another partition found stalled (slow)', async () => {
   await using cluster = await sleeping();
   cluster.seat('a').disk.hold();
   await cluster.drive(
@@ -146,7 +146,7 @@ test('all agree on who sleeps after a time in which half of the frames were lost
   await assertSettles(cluster);
 });
 
-test('a peer of an earlier release gets heartbeats, and no pulse', async () => {
+test('a peer of an earlier release gets heartbeats, and no pulse (slow)', async () => {
   await using cluster = await sleeping();
   await cluster.crash('c');
   await assertSettles(cluster, 'ab');

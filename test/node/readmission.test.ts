@@ -167,7 +167,7 @@ test('a member is readmitted again and again, each time as another replica (slow
   }
 });
 
-test('a member whose disk is emptied again before it has caught up votes in the end', async () => {
+test('a member whose disk is emptied again before it has caught up votes in the end (slow)', async () => {
   await using cluster = await withWipedC();
   await cluster.drive(cluster.node('a').readmit('c'));
   await cluster.until(
@@ -186,7 +186,7 @@ test('a member whose disk is emptied again before it has caught up votes in the 
   }
 });
 
-test('a learner comes back as a learner, and who holds no replica gets none', async () => {
+test('a learner comes back as a learner, and who holds no replica gets none (slow)', async () => {
   await using cluster = nodeCluster({ partitions: 2 });
   await cluster.openAll();
   for (const [partitionId, kind] of [
@@ -318,7 +318,7 @@ test('an old disk that comes back after the readmission is refused, and cannot b
   assert.match(refusal.message, /empty the directory/);
 });
 
-test('a node that was away during the readmission believes it when it is back, and not the old disk', async () => {
+test('a node that was away during the readmission believes it when it is back, and not the old disk (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 5 });
   await cluster.openAll();
   await cluster.leader();
@@ -336,7 +336,7 @@ test('a node that was away during the readmission believes it when it is back, a
   await cluster.makeLeader('c');
 });
 
-test('what an operator says of a member ends its readmission', async () => {
+test('what an operator says of a member ends its readmission (slow)', async () => {
   await using cluster = await withWipedC();
   await cluster.makeLeader('a', 0);
   await cluster.drive(cluster.node('a').readmit('c'));

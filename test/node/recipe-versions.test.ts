@@ -18,7 +18,7 @@ for (const [option, settings] of Object.entries({
   stateMachine: { stateMachine: recipeMachine },
   machines: { machines: { recipes: recipeMachine } },
 })) {
-  test(`with ${option}, the recipes keep the way back until a caller needs version 2`, async () => {
+  test(`with ${option}, the recipes keep the way back until a caller needs version 2 (slow)`, async () => {
     await using cluster = nodeCluster({ settings });
     await cluster.openAll();
     const sequence = recipesOn(cluster, 'b').sequence('s');

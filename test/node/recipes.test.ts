@@ -53,7 +53,7 @@ recipeTest(
 );
 
 recipeTest(
-  'a holder that is cut off is told before the next one gets the lock',
+  'a holder that is cut off is told before the next one gets the lock (slow)',
   async ({ a, b, cluster }) => {
     const working = b.lock('l', lease).run(async ({ signal }) => {
       cluster.isolate(['b']);
@@ -153,7 +153,7 @@ recipeTest('a sequence gives each number once, up to the last safe integer', asy
 });
 
 recipeTest(
-  'an item returns to the end of its queue unless it is done',
+  'an item returns to the end of its queue unless it is done (slow)',
   async ({ a, b, cluster }) => {
     const queue = a.queue<string>('q');
     for (const value of ['x', 'y']) await queue.push(value);
@@ -174,7 +174,7 @@ recipeTest(
 );
 
 recipeTest(
-  'workers that wait write nothing, and one item makes one of them write',
+  'workers that wait write nothing, and one item makes one of them write (slow)',
   async ({ a, cluster, sleep }) => {
     let count = 0;
     cluster.node('a').on('entryReplicated', () => count++);
@@ -189,7 +189,7 @@ recipeTest(
 );
 
 recipeTest(
-  'a watcher gets the entries and then what changes, also without a replica',
+  'a watcher gets the entries and then what changes, also without a replica (slow)',
   async ({ a, c, cluster }) => {
     await cluster.node('c').changeMembership(1, [{ kind: 'remove', nodeId: 'c' }]);
     const map = c.map<number>('m');

@@ -127,7 +127,7 @@ test('the log of a learner is used, but only the voters of both halves of a chan
   assert.equal(await planned(await storesOf(old, 'ab')), '1 complete a');
 });
 
-test('a range whose replicas were released is lost, or comes from a survivor that has missed the split', async () => {
+test('a range whose replicas were released is lost, or comes from a survivor that has missed the split (slow)', async () => {
   await using old = await counted();
   await old.drive(old.node('a').createPartition());
   await old.crash('c');
@@ -156,7 +156,7 @@ test('a range whose replicas were released is lost, or comes from a survivor tha
   assert.match(warningsOf(guessed), /no survivor knows which keys/);
 });
 
-test('a split and a merge that were made only in memory keep their writes, receipts and decisions', async () => {
+test('a split and a merge that were made only in memory keep their writes, receipts and decisions (slow)', async () => {
   await using old = await counted({ nodes: 1, partitions: 3 }, copyingCounters);
   const node = old.node('a');
   const tickets = await old.drive(
@@ -355,7 +355,7 @@ test('an older copy of a directory does not make a majority', async () => {
   assert.match(warningsOf(recovery), /b is an older copy/);
 });
 
-test('the other partition of a split or merge may come from another survivor', async () => {
+test('the other partition of a split or merge may come from another survivor (slow)', async () => {
   await using old = await counted({ nodes: 2, partitions: 3 }, copyingCounters);
   for (const { disk } of old.seats.values()) disk.snapshotState = 'full';
   for (const change of [old.node('a').splitPartition(1), old.node('a').mergePartitions(2, 3)])

@@ -59,7 +59,7 @@ test('a later leader of the source does not lead the new partition in the term o
   await cluster.check();
 });
 
-test('writes and reads that are under way during a split are refused, on the leader and on a follower', async () => {
+test('writes and reads that are under way during a split are refused, on the leader and on a follower (slow)', async () => {
   const { promise: mayGive, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSplits('abc', mayGive);
   await cluster.makeLeader('a', 0);

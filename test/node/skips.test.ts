@@ -170,7 +170,7 @@ for (const [broken, loser] of [
   ['a', 'a'],
   ['bc', 'a'],
 ] as const) {
-  test(`if ${broken} skip what the others have applied, the minority stops`, async () => {
+  test(`if ${broken} skip what the others have applied, the minority stops (slow)`, async () => {
     const machine = (nodeId: string) => counters({ isBroken: broken.includes(nodeId) })();
     await using cluster = nodeCluster({ machine });
     await cluster.openAll();

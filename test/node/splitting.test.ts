@@ -124,7 +124,7 @@ async function withSlowSnapshots(
   return cluster;
 }
 
-test('a leader that is the last to store the source of a merge is asked only once', async () => {
+test('a leader that is the last to store the source of a merge is asked only once (slow)', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSnapshots((nodeId) => (nodeId === 'b' ? promise : undefined));
   let askedCount = 0;
@@ -294,7 +294,7 @@ test('a replica that was removed while it was down frees its data, and comes bac
 });
 
 for (const method of ['snapshotRange', 'restoreRange']) {
-  test(`an error in ${method} stops only that replica, and a restart repeats the split`, async () => {
+  test(`an error in ${method} stops only that replica, and a restart repeats the split (slow)`, async () => {
     let isBroken = true;
     await using cluster = await counterCluster({}, (machine, nodeId) =>
       nodeId === 'c' && isBroken ? { ...machine, [method]: () => assert.fail('broken') } : machine,

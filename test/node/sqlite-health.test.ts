@@ -179,7 +179,7 @@ for (const [what, change] of Object.entries<(path: string) => void>({
   'whose timers are damaged': (path) => spoilRoot(path, '_kommander_due'),
   'that is lost': (path) => fs.rmSync(path),
 }))
-  test(`a node starts with a database ${what}, and answers nothing from it`, async () => {
+  test(`a node starts with a database ${what}, and answers nothing from it (slow)`, async () => {
     await using cluster = await opened(3);
     await cluster.tamper('c', change);
     const local = cluster.at('c').rowids(undefined, { consistency: 'local' });
@@ -239,7 +239,7 @@ test('damage that a trial meets is no failure of the migration (slow)', async ()
   await cluster.assertEqual();
 });
 
-test('a damaged replica keeps its vote, so that two of three nodes go on', async () => {
+test('a damaged replica keeps its vote, so that two of three nodes go on (slow)', async () => {
   await using cluster = await opened(3);
   await cluster.tamper('c', spoil);
   await cluster.makeLeader('c');
@@ -374,7 +374,7 @@ test('a reader that keeps the write-ahead log long is reported until it ends', a
   assert.ok(fs.statSync(`${cluster.pathOf('a')}-wal`).size <= 50_000);
 });
 
-test('deleted rows give their room back and are in no backup, and the others keep their rowids', async () => {
+test('deleted rows give their room back and are in no backup, and the others keep their rowids (slow)', async () => {
   using _ = lowered(upkeepLimits, { freePagesMin: 16, pagesPerTurn: 8 });
   await using cluster = await opened(2, 400);
   await cluster.drive(cluster.at('a').drop(398));
@@ -389,7 +389,7 @@ test('deleted rows give their room back and are in no backup, and the others kee
   await cluster.assertEqual();
 });
 
-test('a large database of 0.3.0 is rewritten only at a start', async () => {
+test('a large database of 0.3.0 is rewritten only at a start (slow)', async () => {
   using _ = lowered(upkeepLimits, { freePagesMin: 16, rewriteBytesMax: 1_000 });
   await using cluster = await opened(1, 200);
   await cluster.tamper('a', (path) => {

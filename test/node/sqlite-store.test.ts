@@ -112,7 +112,7 @@ test('results are kept until they are settled, or beyond their bound', async () 
   await assert.rejects(recalled(2), { code: 'RESULT_UNAVAILABLE' });
 });
 
-test('a digest shows a different write beyond the rows that it reads, unless that was undone', async () => {
+test('a digest shows a different write beyond the rows that it reads, unless that was undone (slow)', async () => {
   using _ = lowered(scanLimits, { rowsMax: 30 });
   const digests = async (change: (db: Database, value: number) => unknown): Promise<number> => {
     const found = new Set<string>();

@@ -72,7 +72,7 @@ for (const [partitionId, role, options] of [
   [1, 'learner', { machine: undefined }],
   [0, 'voter', {}],
 ] as const) {
-  test(`a ${role} of partition ${partitionId} that missed its removal names the members, and serves again when it is added`, async () => {
+  test(`a ${role} of partition ${partitionId} that missed its removal names the members, and serves again when it is added (slow)`, async () => {
     await using cluster = nodeCluster({ nodes: 4, ...options });
     await cluster.openAll();
     const [a, d] = [cluster.node('a'), cluster.node('d')];
@@ -101,7 +101,7 @@ for (const [partitionId, role, options] of [
   });
 }
 
-test('a node that was removed from the cluster while it was down tells its first caller so', async () => {
+test('a node that was removed from the cluster while it was down tells its first caller so (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 4 });
   await cluster.openAll();
   await cluster.leader();

@@ -59,7 +59,7 @@ test('of two decisions at once, the first one holds', async () => {
   assert.deepEqual(textsOf(cluster, 'a'), []);
 });
 
-test('the next leader rolls a ticket back at its deadline, and forgets it after sessionMs', async () => {
+test('the next leader rolls a ticket back at its deadline, and forgets it after sessionMs (slow)', async () => {
   await using cluster = await ledCluster({ sessionMs: 1_000 });
   const ticket = await prepare(cluster, { ticketMs: 800 });
   const node = cluster.node('c');
@@ -76,7 +76,7 @@ test('the next leader rolls a ticket back at its deadline, and forgets it after 
 });
 
 for (const [kind, options] of Object.entries(machineKinds)) {
-  test(`with ${kind}, a ticket outlasts compaction, restarts and a snapshot from the leader`, async () => {
+  test(`with ${kind}, a ticket outlasts compaction, restarts and a snapshot from the leader (slow)`, async () => {
     await using cluster = await ledCluster({}, options());
     await cluster.crash('c');
     const ticket = await prepare(cluster);

@@ -74,7 +74,7 @@ for (const byMs of [8 * hourMs, -8 * hourMs, 30_000, 100 * 365 * 24 * hourMs]) {
     );
   });
 
-  test(`a node that starts ${byMs} ms off and leads at once gives no entry that time`, async () => {
+  test(`a node that starts ${byMs} ms off and leads at once gives no entry that time (slow)`, async () => {
     await using cluster = nodeCluster({ settings: slowTicks });
     const first = beginWith(cluster, 'a', byMs, { electionPriority: 3 });
     await cluster.drive(Promise.all([first, cluster.begin('b'), cluster.begin('c')]));
@@ -92,7 +92,7 @@ for (const byMs of [8 * hourMs, -8 * hourMs, 30_000, 100 * 365 * 24 * hourMs]) {
     }
   });
 
-  test(`with the third node down, a node that restarts ${byMs} ms off takes the time of the second`, async () => {
+  test(`with the third node down, a node that restarts ${byMs} ms off takes the time of the second (slow)`, async () => {
     await using cluster = await running();
     await leadOfLog(cluster);
     await cluster.crash('b');
@@ -105,7 +105,7 @@ for (const byMs of [8 * hourMs, -8 * hourMs, 30_000, 100 * 365 * 24 * hourMs]) {
   });
 }
 
-test('a node that starts twice with a clock that is ahead does not believe what it has stored itself', async () => {
+test('a node that starts twice with a clock that is ahead does not believe what it has stored itself (slow)', async () => {
   await using cluster = await running();
   const ticket = await openTicket(cluster, hourMs);
   for (const nodeId of 'abc') await cluster.crash(nodeId);

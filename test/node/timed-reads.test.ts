@@ -272,7 +272,7 @@ test('beside a node of an earlier release, the quorum is asked instead', async (
     await cluster.drive(cluster.node(nodeId).query(1, text('k'), { ...lease, timeoutMs: 20 }));
 });
 
-test('a node that is cut off serves bounded reads until their bound, whatever its time of day', async () => {
+test('a node that is cut off serves bounded reads until their bound, whatever its time of day (slow)', async () => {
   await using cluster = await led();
   cluster.seat('b').clock?.jumpWall(-30_000);
   assert.ok(!(await isAtOnce(cluster, bounded, 'b')));

@@ -68,7 +68,7 @@ test('the waits for timestamps are bounded, and end with their signal or their n
   assert.throws(() => node.timestamp(), { code: 'NODE_CLOSED' });
 });
 
-test('a tight loop that draws timestamps does not move them ahead of the time', async () => {
+test('a tight loop that draws timestamps does not move them ahead of the time (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1 });
   // Ten readings take a microsecond, so the loop would use up the counter twice in a millisecond.
   let readingCount = 0;

@@ -248,7 +248,7 @@ clusterTest(
 );
 
 clusterTest(
-  'the handle of a merged partition answers as the untyped calls do',
+  'the handle of a merged partition answers as the untyped calls do (slow)',
   scores,
   async (cluster) => {
     const node = cluster.node('b');

@@ -56,7 +56,7 @@ function put(cluster: NodeCluster, options = { retry: true }): Promise<unknown> 
   return cluster.drive(cluster.node('a').replicate(1, 'put', text('x'), options));
 }
 
-test('the status names the generation of each node, and who holds each feature back', async () => {
+test('the status names the generation of each node, and who holds each feature back (slow)', async () => {
   await using cluster = await opened({ nodes: 5 });
   for (const [at, as] of [withoutReports, withoutLevel, withoutMap, withoutRoster].entries())
     await downgrade(cluster, 'bcde'.charAt(at), as);
@@ -127,7 +127,7 @@ test('only the use of a stored feature ends the way back, and restarts do not fo
   await assertWayBack(4, ['roster', 'map', 'sessions']);
 });
 
-test('the way back waits for a split that has not ended', async () => {
+test('the way back waits for a split that has not ended (slow)', async () => {
   await using cluster = await counterCluster();
   cluster.network.dropWhen(({ frame }) =>
     frame.items.some(

@@ -98,7 +98,7 @@ test('a version that leaves out keyed is told so', () => {
   assert.throws(() => defineMachine(definition as never), /option keyed of a machine is missing/);
 });
 
-test('a replica that is down blocks the switch until it is removed', async () => {
+test('a replica that is down blocks the switch until it is removed (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
   await cluster.crash('c');
@@ -188,7 +188,7 @@ test('a node that has deleted previous too early stops, and keeps the others fro
   assert.deepEqual(await countsAt(cluster, 'c'), [100]);
 });
 
-test('a migration that throws stops no replica, even while its correction is deployed', async () => {
+test('a migration that throws stops no replica, even while its correction is deployed (slow)', async () => {
   const broken = secondWith((counts) => {
     counts.clear();
     throw new RangeError('no hundredths');
@@ -334,7 +334,7 @@ test('a backup from before the switch needs the old code, and a later one does n
   assert.deepEqual(await countsAt(fromEarly, 'a'), [100]);
 });
 
-test('a cluster is recovered from a node that has not stored its switch', async () => {
+test('a cluster is recovered from a node that has not stored its switch (slow)', async () => {
   await using cluster = await countedCluster({ nodes: 1 });
   await cluster.restart('a', { stateMachine: v2 });
   await reset(cluster, 'a');

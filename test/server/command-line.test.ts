@@ -90,7 +90,7 @@ test('a wrong command line exits with 2 and says what would be right (slow)', as
   assert.equal(variable.code, 2);
 });
 
-test('certs dev writes what mutual TLS needs, and says how a node is started with it', async (t) => {
+test('certs dev writes what mutual TLS needs, and says how a node is started with it (slow)', async (t) => {
   const out = mkdtempSync(join(tmpdir(), 'kommander-certs-'));
   t.after(() => rmSync(out, { recursive: true }));
   const { code, stdout, stderr } = await runCommand([
@@ -208,7 +208,7 @@ test('an address that is taken ends a server with 1 and a readable message (slow
   assert.equal(code, 1);
 });
 
-test('commands ask with the token of a file or a variable, and say what is missing', async (t) => {
+test('commands ask with the token of a file or a variable, and say what is missing (slow)', async (t) => {
   const token = 'a-token-of-the-test';
   const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));

@@ -38,7 +38,7 @@ async function scrapeAfterWrite(t: TestContext): Promise<string> {
   return response.text();
 }
 
-test('GET /metrics has the metrics of the node and the process', async (t) => {
+test('GET /metrics has the metrics of the node and the process (slow)', async (t) => {
   const page = await scrapeAfterWrite(t);
   assert.match(page, /^kommander_writes_total\{node_id="a"\} 1$/m);
   assert.match(page, /^kommander_write_duration_seconds_bucket\{node_id="a",le="\+Inf"\} 1$/m);

@@ -113,7 +113,7 @@ test('bad arguments and bodies are refused with what is expected', async (t) => 
   }
 });
 
-test('the table of partitions and the readiness cover all pages', async (t) => {
+test('the table of partitions and the readiness cover all pages (slow)', async (t) => {
   const count = pagePartitions + 1;
   const [url, service] = await openFake(t, count);
   assert.equal((await printed(url, 'partitions list')).match(/^\d/gm)?.length, count);

@@ -169,7 +169,7 @@ test('a busy partition is split between its busy keys, and a busy key is left al
   ]);
 });
 
-test('a look begins a bounded number of changes, and failed ones wait for the next survey', async (t) => {
+test('a look begins a bounded number of changes, and failed ones wait for the next survey (slow)', async (t) => {
   const count = 2 * resizesMax + 2;
   const { node, events, put, look } = await openStore(t, count, { splitBytes: 100 });
   node.splitPartition = () => Promise.reject(fakeError('PARTITION_BUSY'));

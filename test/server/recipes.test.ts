@@ -74,7 +74,7 @@ test('queries and waits leave the map as it is, and the first write makes the pa
   assert.equal(server.node.partitionMap().partitions.at(-1)?.machine, 'recipes');
 });
 
-test('keys, watches and the commands of operators take no notice of the partition of the recipes (slow)', async () => {
+test('keys, watches and the commands of operators take no notice of the partition of the recipes', async () => {
   const client = newClient();
   await Promise.all(['k/1', 'k/2', 'k/3'].map((key) => client.put(key, 'v')));
   const listed: string[] = [];

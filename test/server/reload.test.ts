@@ -115,7 +115,7 @@ test('one bad setting or file changes nothing, and --check refuses it too (slow)
   assert.ok(await accepts(a.url, one));
 });
 
-test('both ports show the new certificate as soon as the reload is logged', async (t) => {
+test('both ports show the new certificate as soon as the reload is logged (slow)', async (t) => {
   const { open, tls } = await openFixture(t);
   const a = await open('a', { security: 'tls', httpSecurity: 'tls', ...tls('a') });
   const renewed = (await openFixture(t)).tls('a');

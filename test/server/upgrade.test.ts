@@ -39,7 +39,7 @@ test('a write of the client ends the way back, unless the server holds it open (
   assert.match((await status(held)).stdout, /^sessions.* held back by a \(--hold-generation\)$/m);
 });
 
-test('earlier releases are skipped, and an unsafe restart is exit code 1', async (t) => {
+test('earlier releases are skipped, and an unsafe restart is exit code 1 (slow)', async (t) => {
   const [url, earlier] = await Promise.all([
     singleServer(t),
     scripted(t, [[404, refusal('ROUTE_NOT_FOUND')]]),

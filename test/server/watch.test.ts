@@ -101,7 +101,7 @@ test('a reader that hangs up makes room for another', async (t) => {
   await eventually('there is room', async () => (await watch()).ok);
 });
 
-test('the command prints lines of JSON and continues from a revision; a watch needs the token', async (t) => {
+test('the command prints lines of JSON and continues from a revision; a watch needs the token (slow)', async (t) => {
   const token = 'a-token-for-this-test-of-watches-only';
   const { url, watch } = await open(t, { httpToken: token });
   await assertError(await watch(), 401, 'NOT_AUTHENTICATED');

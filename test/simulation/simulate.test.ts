@@ -113,7 +113,7 @@ test('a machine that answers by more than its entries is found at the answer', a
   assert.match(report, /^violation at seed \d+: [\s\S]*the last events of partition 1/);
 });
 
-test('a machine that depends on more than its entries is found at the end: equal entries, other states', async () => {
+test('a machine that depends on more than its entries is found at the end: equal entries, other states (slow)', async () => {
   const { violation } = await firstViolation((seed) => {
     const machineOf = unlike();
     const silent = (): Counter => {

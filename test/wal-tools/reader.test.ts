@@ -254,7 +254,7 @@ test('a block that reaches over the end of a partition may have held its last en
   assert.deepEqual([two?.lastIndex, three?.entryCount], [200, 200]);
 });
 
-test('a damaged block with records of partitions may have held votes', async (t) => {
+test('a damaged block with records of partitions may have held votes (slow)', async (t) => {
   const path = await newDirectory(t);
   await fillThree(path);
   await reopen(path);

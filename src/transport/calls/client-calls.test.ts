@@ -194,7 +194,7 @@ test('a request holds the largest entry, and not much more', waiting, async () =
   assert.deepEqual(sizes, [65_536, 65_536]);
 });
 
-test('a compressed request is refused, whatever it would become', waiting, async () => {
+test('a compressed request is refused, whatever it would become (slow)', waiting, async () => {
   await using bench = await openBench({ propose: async () => answer });
   const bomb = framed(gzipSync(Buffer.alloc(50_000_000)), true);
   const encoding = { 'grpc-encoding': 'gzip' };

@@ -99,7 +99,7 @@ function standIn(t: TestContext, respond: (request: Message) => Promise<Message>
   return listen(t, server);
 }
 
-test('a request between nodes with different security fails with advice, and does not arrive', async (t) => {
+test('a request between nodes with different security fails with advice, and does not arrive (slow)', async (t) => {
   const [ours, theirs] = [await testCertificates(t, ['a', 'b']), await testCertificates(t, ['a'])];
   const pinOf = (name: string) =>
     fingerprintOf(new X509Certificate(readFileSync(ours(name).certificateFile)));

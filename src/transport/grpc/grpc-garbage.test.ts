@@ -121,7 +121,7 @@ const attacks: Readonly<Record<string, Buffer>> = {
 
 for (const [name, bytes] of Object.entries(attacks)) {
   rule(
-    `a caller that sends ${name} is disconnected and counted`,
+    `a caller that sends ${name} is disconnected and counted (slow)`,
     async ({ node, transport, stream }) => {
       const attacker = stream();
       const closed = once(attacker.session ?? attacker, 'close');

@@ -256,7 +256,7 @@ const floods: Readonly<Record<string, (round: number) => Buffer>> = {
   'streams beyond their number': (round) => http2Frame(1, 4, 2 * round + 1, leastHeaders),
 };
 for (const [what, frame] of Object.entries(floods)) {
-  test(`a caller that sends a flood of ${what} and reads nothing is disconnected and counted`, {
+  test(`a caller that sends a flood of ${what} and reads nothing is disconnected and counted (slow)`, {
     timeout,
   }, async (t) => {
     const target = await openTarget(t);

@@ -71,7 +71,7 @@ test('the entries after a base are kept for one read, until the logs change', as
   assert.equal(await terms(4), '2,3,4 from disk');
 });
 
-test('neither a long log is kept, nor more than the limit of all', async (t) => {
+test('neither a long log is kept, nor more than the limit of all (slow)', async (t) => {
   const count = (2 * totalBytesMax) / tailBytesMax + 1;
   const { terms } = await reopened(t, count, (id) => (id === 0 ? tailBytesMax : tailBytesMax / 2));
   assert.equal(await terms(0), '2,3,4 from disk');

@@ -63,7 +63,7 @@ function smallDisk(t: TestContext, path: string, kibibytes: number): boolean {
   return false;
 }
 
-test('a batch that the disk has no room for is refused whole, and can be handed over again', async (t) => {
+test('a batch that the disk has no room for is refused whole, and can be handed over again (slow)', async (t) => {
   await inDirectory(async (path) => {
     if (!smallDisk(t, path, 2_048)) return;
     try {
@@ -184,7 +184,7 @@ function programOf(body: string): string {
   `;
 }
 
-test('after a failed write the store stays failed, and nothing is retried', async () => {
+test('after a failed write the store stays failed, and nothing is retried (slow)', async () => {
   await inDirectory(async (path) => {
     const program = programOf(`
       console.log(await write(1, 10), await write(2, 2_000_000), await write(2, 10), await read());

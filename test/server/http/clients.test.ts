@@ -88,7 +88,7 @@ test('reads and listings pass every consistency on, and a bound only with `bound
   assert.equal(asked(), 'bounded&max-staleness-ms=9');
 });
 
-test('answers for a key name the node, the leader and the present range of its partition', async (t) => {
+test('answers for a key name the node, the leader and the present range of its partition (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 1 });
   const hintsOf = ({ headers }: Response): unknown =>
     ['node', 'leader', 'range'].map((name) => headers.get(`kommander-${name}`));
@@ -106,7 +106,7 @@ test('answers for a key name the node, the leader and the present range of its p
   ]);
 });
 
-test('only the named origins get answers, only for keys, and only a preflight needs no token', async (t) => {
+test('only the named origins get answers, only for keys, and only a preflight needs no token (slow)', async (t) => {
   const named = 'https://app.example';
   const url = await singleServer(t, { httpOrigins: [named], httpToken: 'the-token-of-the-test' });
   for (const [method, path, origin, body, ...expected] of [
