@@ -92,7 +92,8 @@ function onNode(version: string, option: string): Part {
       const leftOut = knownFailures
         .filter(({ node }) => node === version)
         .map(({ test }) => `--test-skip-pattern=${test.source}`);
-      const options = [...prepareRunner(), option, ...leftOut];
+      // In Node.js 22 the time limit is that of a whole process.
+      const options = [...prepareRunner(600_000), option, ...leftOut];
       return [installedCommand('node', version), ...options, ...testProcesses(files, name)];
     },
   };
