@@ -8,7 +8,7 @@ import { balanced, explained, hasty, placesOf } from '../support/balanced-cluste
 import { joinAll, joinsEnd, membersOf, through } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { electionMs } from '../support/node-cluster.ts';
-import { seedsOf } from '../support/test-size.ts';
+import { onlyInSoak, seedsOf } from '../support/test-size.ts';
 
 type Hosts = Readonly<Record<string, string>>;
 
@@ -162,7 +162,7 @@ test('nodes that all name one host keep three copies, and the report says so (sl
   assert.match(later, /partitions 0, 1: host x has 2 of 3 voters/);
 });
 
-test('the replicas of a lost node go to another node of its host (slow)', async () => {
+test('the replicas of a lost node go to another node of its host', onlyInSoak, async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'z' };
   await using cluster = await hosted(hosts, { partitions: 2, settings: { ...hasty, tickMs: 50 } });
   await cluster.join('d');

@@ -15,7 +15,7 @@ import { isKommanderError } from '../../src/base/errors.ts';
 import { loopbackMulticast } from '../../src/server/demo/multicast-check.ts';
 import { jsonLines } from '../cli/support.ts';
 import { quickStart } from '../support/quick-start.ts';
-import { sized } from '../support/test-size.ts';
+import { onlyInSoak, sized } from '../support/test-size.ts';
 import { eventually } from './support.ts';
 
 const entryFile = fileURLToPath(new URL('../../src/server/main.ts', import.meta.url));
@@ -105,10 +105,14 @@ test('a demo that kills a leader loses nothing and prints one line of JSON', asy
   ]);
 });
 
-test('the nodes of a demo find each other by multicast, prove who they are with certificates over REST, and lose nothing on sqlite', async (t) => {
-  const flags = ['--security', 'mtls', '--transport', 'rest', '--wal', 'sqlite'];
-  await summaryAfterKill(startDemo(t, ...flags, ...(await multicastFlags(t)), ...killing));
-});
+test(
+  'the nodes of a demo find each other by multicast, prove who they are with certificates over REST, and lose nothing on sqlite',
+  onlyInSoak,
+  async (t) => {
+    const flags = ['--security', 'mtls', '--transport', 'rest', '--wal', 'sqlite'];
+    await summaryAfterKill(startDemo(t, ...flags, ...(await multicastFlags(t)), ...killing));
+  },
+);
 
 /** None, where this machine carries no multicast. */
 async function multicastFlags(t: TestContext): Promise<readonly string[]> {
@@ -165,19 +169,23 @@ test('a cluster that loses acknowledged writes is found out', async (t) => {
   assert.match(demo.stderr, /demo-\d+-\d+: .*acknowledged/);
 });
 
-test('a demo grows from one node to five and shrinks to three others without a loss', async (t) => {
-  const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
-  const demo = startDemo(t, '--grow', '--output', 'json', ...load);
-  assert.equal(await exitCode(demo), 0, demo.stderr);
-  const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
-  assert.equal(lost, 0);
-  assert.ok(acknowledged > 0);
-  const notes = jsonLines(demo.stderr)
-    .map(({ note }) => note)
-    .join('\n');
-  assert.match(notes, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
-  assert.match(notes, /^b left .* members c d e +longest gap \d+ ms$/m);
-});
+test(
+  'a demo grows from one node to five and shrinks to three others without a loss',
+  onlyInSoak,
+  async (t) => {
+    const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
+    const demo = startDemo(t, '--grow', '--output', 'json', ...load);
+    assert.equal(await exitCode(demo), 0, demo.stderr);
+    const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
+    assert.equal(lost, 0);
+    assert.ok(acknowledged > 0);
+    const notes = jsonLines(demo.stderr)
+      .map(({ note }) => note)
+      .join('\n');
+    assert.match(notes, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
+    assert.match(notes, /^b left .* members c d e +longest gap \d+ ms$/m);
+  },
+);
 
 test('a demo splits, merges and spreads its partitions over five nodes without a loss', async (t) => {
   const small = ['--partitions', '2', '--clients', '1', '--think-ms', '200', '--wal', 'memory'];

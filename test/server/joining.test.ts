@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { inDirectory } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { onlyInSoak } from '../support/test-size.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady, statusOf } from './support.ts';
@@ -89,21 +90,25 @@ test('a late node with --bootstrap-expect takes the partitions of the cluster; o
   assert.equal((await statusOf(b.url))?.partitions.length, 3);
 });
 
-test('a node is replaced by one that has only just joined, whatever role that has asked for', async () => {
-  await using servers = new ServersInProcess();
-  let old = await open(servers, 'a', founding);
-  await ready(old);
-  await writeKeys(old, 'key', 4);
-  for (const joinAs of ['voter', 'learner', 'none']) {
-    const next = await open(servers, `as-${joinAs}`, { join: old.listen, joinAs });
-    if (joinAs === 'none') await shows(old, /^as-none .* reachable /m);
-    const words = `replace ${old.nodeId} ${next.nodeId}`;
-    assert.match(await members(old, words), /for good\ndone\n$/);
-    assert.match(await members(next, words), /is not a member/);
-    old = next;
-  }
-  await assertKeys(old, 'key', 4);
-});
+test(
+  'a node is replaced by one that has only just joined, whatever role that has asked for',
+  onlyInSoak,
+  async () => {
+    await using servers = new ServersInProcess();
+    let old = await open(servers, 'a', founding);
+    await ready(old);
+    await writeKeys(old, 'key', 4);
+    for (const joinAs of ['voter', 'learner', 'none']) {
+      const next = await open(servers, `as-${joinAs}`, { join: old.listen, joinAs });
+      if (joinAs === 'none') await shows(old, /^as-none .* reachable /m);
+      const words = `replace ${old.nodeId} ${next.nodeId}`;
+      assert.match(await members(old, words), /for good\ndone\n$/);
+      assert.match(await members(next, words), /is not a member/);
+      old = next;
+    }
+    await assertKeys(old, 'key', 4);
+  },
+);
 
 test('an interrupted replacement is taken back or continued, and roles that differ by partition are handed over', async () => {
   await using servers = new ServersInProcess();

@@ -11,7 +11,7 @@ import { test } from 'node:test';
 import { parseCrashReport } from '../../src/node/replica/crash-reports/crash-report-file.ts';
 import { replayCrashReport } from '../../src/offline/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
-import { sized } from '../support/test-size.ts';
+import { onlyInSoak, sized } from '../support/test-size.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));
 
@@ -41,14 +41,18 @@ async function inDirectory(body: (directory: string) => Promise<void>): Promise<
   }
 }
 
-test('seeds that break no rule end with a line that says so, whatever the number of jobs', async () => {
-  const few = ['--profile', 'calm', '--duration', '1000', '--seeds', '2'];
-  const alone = await sim(few);
-  const shared = await sim([...few, '--jobs', '2']);
-  assert.deepEqual([alone.code, shared.code], [0, 0]);
-  assert.match(alone.stdout, /^seeds 2, steps \d+, violations 0\n$/);
-  assert.equal(shared.stdout, alone.stdout);
-});
+test(
+  'seeds that break no rule end with a line that says so, whatever the number of jobs',
+  onlyInSoak,
+  async () => {
+    const few = ['--profile', 'calm', '--duration', '1000', '--seeds', '2'];
+    const alone = await sim(few);
+    const shared = await sim([...few, '--jobs', '2']);
+    assert.deepEqual([alone.code, shared.code], [0, 0]);
+    assert.match(alone.stdout, /^seeds 2, steps \d+, violations 0\n$/);
+    assert.equal(shared.stdout, alone.stdout);
+  },
+);
 
 test('a broken rule is reported with the command that repeats it, made smaller, and the exit code is 1', async () => {
   const bug = 'acknowledged-before-sync';

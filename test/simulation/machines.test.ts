@@ -27,7 +27,7 @@ import {
 import { watchedLog } from '../../src/testing/simulation/records/watched-log.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
-import { sized } from '../support/test-size.ts';
+import { onlyInSoak, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {
@@ -192,7 +192,7 @@ test('logs without a machine are compacted as their option says, and all members
   }
 });
 
-test('a machine whose store does not get all of its state is found (slow)', async () => {
+test('a machine whose store does not get all of its state is found', onlyInSoak, async () => {
   const forgetful = (): ReturnType<typeof keyValueMachine> => {
     const machine = keyValueMachine();
     return {
