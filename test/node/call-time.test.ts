@@ -3,7 +3,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
+import { drawnForRepetition } from '../../src/node/services/routing/drawn-keys.ts';
+import type { MachineKeys } from '../../src/node/services/routing/machine-keys.ts';
 import type { Schema } from '../../src/typed/commands/schema.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 
@@ -209,4 +212,20 @@ test('a constant default stays the key, and keys that cannot reach the receipt a
   const written = outcomes.filter((outcome) => outcome !== 'INVALID_ARGUMENT');
   assert.ok(written.length > 0 && written.length < 12);
   assert.equal(await cluster.count(), 12 + written.length);
+});
+
+test('the draws for a receipt in a very narrow range end at their bound', async () => {
+  const ranges = [
+    { fromHash: 0, endHash: 1, rangeVersion: 1 },
+    { fromHash: 1, endHash: hashEnd, rangeVersion: 1 },
+  ];
+  const keys = { hashOf: Number, ranges: () => ranges } as unknown as MachineKeys;
+  let drawCount = 0;
+  const drawing = drawnForRepetition(
+    keys,
+    { idempotencyKey: '0', first: { input: null, key: '1' } },
+    async () => ({ input: null, key: String(1 + ++drawCount) }),
+  );
+  await assert.rejects(drawing, { code: 'INVALID_ARGUMENT' });
+  assert.equal(drawCount, 65_536);
 });

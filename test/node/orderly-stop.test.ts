@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { defineMachine, openNode } from '../../src/index.ts';
+import { instanceOf } from '../../src/typed/machine.ts';
 import { folder } from '../support/backups.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
@@ -118,6 +119,26 @@ test('feeds keep their entries and outcomes, and stops do not put the checkpoint
   }
   assert.ok((logOf()?.checkpointIndex ?? 0) > 0);
   assert.equal(await sumUnder(cluster, 'a', once), 35);
+});
+
+test('a partition whose refusals exceed what a stop stores is replayed (slow)', async () => {
+  // Sixteen of these lists fit into the bound of 262,144.
+  const [partitions, refusedCount] = [17, 16_000];
+  const machines: ReturnType<typeof once>[] = [];
+  const stateMachine = () => machines[machines.push(once()) - 1] as ReturnType<typeof once>;
+  await using cluster = await opened({ settings: { stateMachine, partitions } });
+  const ids = Array.from({ length: partitions }, (_, at) => at + 1);
+  const { type, data } = once.encode(1);
+  await cluster.drive(
+    Promise.all(ids.map((id) => cluster.node('a').replicate(id, type, data, { retry: true }))),
+  );
+  const refused = Array.from({ length: refusedCount }, (_, at) => at + 1);
+  for (const machine of machines) instanceOf(machine)?.outcomes.refused.push(...refused);
+  await cluster.close('a');
+  const node = await cluster.open('a', { stateMachine: twice });
+  const reading = ids.map((id) => node.partition(id, twice).read(({ sum }) => sum));
+  const sums = await cluster.drive(Promise.all(reading));
+  assert.deepEqual(sums.sort(), [...Array<number>(partitions - 1).fill(1), 2]);
 });
 
 test('a snapshot that fails or never ends costs the stop a bounded time, and no write (slow)', async () => {
