@@ -9,6 +9,8 @@ import { test } from 'node:test';
 import { type CommandContext, command, defineMachine, query } from '../../src/index.ts';
 import { exchangeLimits } from '../../src/node/replica/comparison/exchanging.ts';
 import { outcomeBytes, trailLimits } from '../../src/node/replica/comparison/trail.ts';
+import { healingLimits } from '../../src/node/services/comparison/healing.ts';
+import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
@@ -117,6 +119,16 @@ test('a replica takes the state of a majority that has what the caller was given
   assert.deepEqual(await cluster.states(), [2, 2, 2]);
 });
 
+test('a replica that was rebuilt and found equal is a source for the one that it contradicted (slow)', async () => {
+  await using cluster = await opened({ settings });
+  await cluster.addWith('a', { c: 'bug' });
+  await cluster.run(1_000);
+  assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
+  await cluster.addWith('b', { a: 'bug' });
+  await cluster.run(2_000);
+  assert.deepEqual(await cluster.states(), [3, 3, 3]);
+});
+
 test('a wrong majority overwrites nothing, stays in doubt after a restart, and is mended by an operator (slow)', async () => {
   await using cluster = await opened({ settings });
   await cluster.addWith('c', { a: 'bug', b: 'bug' });
@@ -127,6 +139,8 @@ test('a wrong majority overwrites nothing, stays in doubt after a restart, and i
   const doubted = findings.filter(({ cause }) => cause === 'replica-in-doubt');
   assert.deepEqual(doubted.map(({ nodeId }) => String(nodeId)).sort(), ['a', 'b']);
   assert.match(doubted[0]?.evidence[0] ?? '', /entry \d+ failed here, but succeeded on c/);
+  const differing = findings.find(({ cause }) => cause === 'replicas-differ');
+  assert.match(differing?.nextStep ?? '', /--node NODE --from TRUSTED/, 'c is no suspect');
   await cluster.drive(cluster.node('c').checkpoint(1));
   await cluster.run(100);
   await cluster.restart('a');
@@ -146,6 +160,22 @@ test('the doubt of a majority ends when an operator overwrites its witness (slow
   await cluster.drive(cluster.node('a').rebuild(1, { nodeId: 'c', from: 'a' }));
   await cluster.run(300);
   assert.deepEqual(await cluster.states(), [2, 2, 2]);
+});
+
+test('the only replica with what a caller was given is not overwritten after its restart (slow)', async () => {
+  await using cluster = await opened({ settings });
+  await cluster.addWith('c', { c: 'amount' });
+  await cluster.run(1_000);
+  await cluster.drive(cluster.node('c').checkpoint(1));
+  await cluster.run(100);
+  await cluster.restart('c');
+  await cluster.run(1_000);
+  assert.deepEqual(await cluster.states(), [silent, silent, 101]);
+  await cluster.addWith('c', { c: 'bug' });
+  await cluster.run(2_000);
+  await cluster.addWith('a', { c: 'bug' });
+  await cluster.run(2_000);
+  assert.deepEqual(cluster.logged('replica-rebuilt'), []);
 });
 
 test('if callers were given both outcomes, the majority goes on and nothing is overwritten', async () => {
@@ -251,6 +281,40 @@ test('no split, merge or backup starts from a replica in doubt, even right after
   const bytesOf = async (nodeId: string): Promise<Buffer> =>
     Buffer.from(await bytesOfSnapshot(cluster.node(nodeId).backup()));
   assert.ok(!(await cluster.drive(bytesOf('c'))).includes('"NO"'), 'it lacks the refusal of c');
+});
+
+test('a node rebuilds only so many replicas at a time, and then the next (slow)', async () => {
+  const partitions = healingLimits.underWayMax + 1;
+  const [sound, faulty] = [counter('a', () => undefined), counter('c', () => 'amount')];
+  const copied = new Set<object>();
+  const gate = Promise.withResolvers<void>();
+  const machine = (nodeId: string): StateMachine => {
+    if (nodeId === 'c') return faulty();
+    const own: StateMachine = sound();
+    const snapshot = own.snapshot?.bind(own) as (...given: unknown[]) => unknown;
+    return Object.assign(own, {
+      async snapshot(...given: unknown[]) {
+        copied.add(own);
+        await gate.promise;
+        return snapshot(...given);
+      },
+    });
+  };
+  await using cluster = nodeCluster({ settings: { ...settings, partitions }, machine });
+  await cluster.openAll();
+  for (let id = 1; id <= partitions; id++) {
+    const node = cluster.node('a');
+    const input = [...'abcdefghijklmnop'].find((key) => node.partitionOf(key) === id) as string;
+    await cluster.drive(
+      node.route(input, sound).replicate({ name: 'add', input }, { retry: true }),
+    );
+  }
+  const logged = (name: string) => cluster.seat('c').observed.filter((each) => each.name === name);
+  await cluster.run(1_000);
+  const counts = [logged('replica-in-doubt').length, copied.size];
+  gate.resolve();
+  assert.deepEqual(counts, [partitions, healingLimits.underWayMax]);
+  await cluster.until(() => logged('replica-rebuilt').length === partitions, 'all are rebuilt');
 });
 
 test('more outcomes than one call or the trail holds are compared up to the last (slow)', async () => {

@@ -5,6 +5,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { markBits, statuses } from '../../../typed/service/outcome-hashes.ts';
+import { comparisonsOf } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Outcomes } from '../state/outcomes.ts';
 import type { Partition } from '../state/partition.ts';
@@ -52,11 +53,14 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
   const { peer, question, answer } = reply;
   const outcomes = partition.outcomes as Outcomes;
   const { comparedIndexes, weights, contradicted } = outcomes;
+  if (contradicted.has(peer) && hasBecomeEqual(replicas, partition, peer))
+    contradicted.delete(peer);
   const wasContradicted = contradicted.has(peer);
   comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
   if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
   else weights.delete(peer);
-  for (const evidence of [worstDifference(outcomes, reply), ...indirectEvidence(outcomes, reply)])
+  if (lacksForgotten(replicas, partition, answer)) noteContradiction(partition, peer);
+  for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
     if (evidence !== undefined && evidence.witness !== replicas.settings.nodeId)
       raiseDoubt(replicas, partition, evidence);
   const { doubt } = outcomes;
@@ -73,6 +77,34 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
   reviewDoubt(replicas, partition);
 }
 
+function noteContradiction(partition: Partition, peer: NodeId): void {
+  const outcomes = partition.outcomes as Outcomes;
+  outcomes.contradicted.add(peer);
+  outcomes.contradictedIndex = partition.applying.lastApplied;
+}
+
+/** Whether the peer had this replica's state after the last contradiction, as after a rebuild. */
+function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId): boolean {
+  const { contradictedIndex } = partition.outcomes as Outcomes;
+  const { last } = comparisonsOf(replicas.comparisons, partition.id);
+  if (contradictedIndex === undefined || last === undefined || last.index < contradictedIndex)
+    return false;
+  return last.groups.some(
+    (group) => group.includes(peer) && group.includes(replicas.settings.nodeId),
+  );
+}
+
+/**
+ * Whether a majority, with this peer, lacks what a caller got from here before a restart. Only
+ * their doubts still say so, and these end if this replica falls into a worse one.
+ */
+function lacksForgotten({ settings }: Replicas, partition: Partition, answer: Answer): boolean {
+  const { doubt, isChecked } = answer;
+  if (!isChecked || !doubt?.isTold || !doubt.witnesses.includes(settings.nodeId)) return false;
+  if (2 * doubt.witnesses.length > partition.raft.confState.voters.length) return false;
+  return outcomeAt((partition.outcomes as Outcomes).trail, doubt.index) === undefined;
+}
+
 /** A witness forgets its outcomes when it restarts, which is what a deployment does to it. */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;
@@ -86,7 +118,8 @@ function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evide
 }
 
 /** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
-function worstDifference(outcomes: Outcomes, { peer, answer }: Reply): Evidence | undefined {
+function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
+  const outcomes = partition.outcomes as Outcomes;
   let worst: Evidence | undefined;
   for (const theirs of answer.stretches) {
     const peerView = viewOf(theirs);
@@ -102,7 +135,7 @@ function worstDifference(outcomes: Outcomes, { peer, answer }: Reply): Evidence 
           ((mark ^ peerMark) & ~(markBits.told | markBits.misfit)) === 0 &&
           view.getInt32(offset + 4, true) === peerView.getInt32(shift + offset + 4, true);
         if (isSame || peerMark === statuses.unknown) continue;
-        if (isToldSuccess(mark)) outcomes.contradicted.add(peer);
+        if (isToldSuccess(mark)) noteContradiction(partition, peer);
         const difference = differenceOf(mark, peerMark);
         if (difference === undefined) continue;
         const isTold = isBinding(peerMark);

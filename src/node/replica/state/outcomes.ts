@@ -85,6 +85,8 @@ export interface Outcomes {
   readonly weights: Map<NodeId, number>;
   /** The peers that lack a success which a caller got from here. */
   readonly contradicted: Set<NodeId>;
+  /** Equal states at this stored index or later clear a peer of that. Unknown after a restart. */
+  contradictedIndex: LogIndex | undefined;
   doubt: Doubt | undefined;
   isAsking: boolean;
   /** No comparison of states is asked for before this time on the monotonic clock. */
@@ -140,6 +142,7 @@ export function newOutcomes(): Outcomes {
     fetchedIndexes: new Map(),
     weights: new Map(),
     contradicted: new Set(),
+    contradictedIndex: undefined,
     doubt: undefined,
     isAsking: false,
     askAtMs: Number.NEGATIVE_INFINITY,

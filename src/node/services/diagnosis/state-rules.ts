@@ -69,7 +69,7 @@ export function stateFindings(facts: Facts): Finding[] {
   return [...differenceFindings(facts), ...bugFindings(facts), ...digestFindings(facts)];
 }
 
-function differenceFindings({ reports, partitions }: Facts): Finding[] {
+function differenceFindings({ reports, partitions, stores }: Facts): Finding[] {
   const all = reports.flatMap(({ differences = [] }) => differences);
   const latest = new Map(
     all.sort((a, b) => a.index - b.index).map((verdict) => [verdict.partitionId, verdict]),
@@ -79,7 +79,7 @@ function differenceFindings({ reports, partitions }: Facts): Finding[] {
   const verdicts = [...latest.values()].sort(
     (a, b) => rank(a) - rank(b) || a.partitionId - b.partitionId,
   );
-  const findings = verdicts.slice(0, differencesMax).map(differenceFinding);
+  const findings = verdicts.slice(0, differencesMax).map((each) => differenceFinding(each, stores));
   const others = verdicts.slice(differencesMax).map(({ partitionId }) => partitionId);
   if (others.length === 0) return findings;
   return findings.concat({
@@ -92,10 +92,18 @@ function differenceFindings({ reports, partitions }: Facts): Finding[] {
   });
 }
 
-function differenceFinding({ partitionId, index, groups, agreedIndex, path }: Verdict): Finding {
+function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
+  const { partitionId, index, groups, agreedIndex, path } = verdict;
   const [largest = [], [odd, ...alike] = []] = groups;
-  // A majority is no proof, but a replica that stands alone against one is the first suspect.
-  const suspect = groups.length === 2 && largest.length > 1 && alike.length === 0 ? odd : undefined;
+  const isDoubted = largest.some((nodeId) =>
+    stores
+      ?.get(nodeId)
+      ?.some((each) => each.partitionId === partitionId && each.kind === 'doubted'),
+  );
+  // A majority is no proof, but a replica that stands alone against one is the first suspect,
+  // unless it alone has what callers were given.
+  const isAlone = groups.length === 2 && largest.length > 1 && alike.length === 0;
+  const suspect = isAlone && !isDoubted ? odd : undefined;
   const sides = groups.map((group) => listed(group)).join(' | ');
   const command = `kommander rebuild ${partitionId} --node ${suspect ?? 'NODE'} --from ${suspect === undefined ? 'TRUSTED' : largest[0]}`;
   return {
@@ -139,7 +147,7 @@ function bugFindings({ reports }: Facts): Finding[] {
       cause: 'apply-bug',
       severity: 'warning',
       ...about(ids),
-      summary: `apply has met a bug in ${partitionsText(ids)}; what it changed until then stays`,
+      summary: `apply has met a bug in ${partitionsText(ids)}; what it changed in memory until then stays`,
       evidence: few(lines),
       nextStep:
         'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, throw another class of error. `kommander verify` shows whether the replicas are still equal.',
