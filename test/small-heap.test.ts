@@ -37,3 +37,26 @@ for (const mode of ['plain', 'worker']) {
       }),
   );
 }
+
+test('a node beside a steady cache of five sixths of the heap lives, and takes writes', async () => {
+  const library = JSON.stringify(import.meta.resolve('../dist/index.js'));
+  const source = `
+    const cache = Array.from({ length: 400 }, () => Buffer.alloc(2 ** 19, 97).toString('latin1'));
+    const { defineMachine, openNode } = await import(${library});
+    const machine = defineMachine({ initial: () => ({ sum: 0 }), apply: (state) => ++state.sum });
+    const node = await openNode({ data: process.argv[1], stateMachine: machine });
+    for (let count = 0; count < 6; count++) {
+      gc();
+      // V8 collects such a heap again and again while the process waits.
+      await new Promise((resolve) => setTimeout(resolve, 500));
+      await node.partition(1, machine).replicate(1, { retry: true, timeoutMs: 60_000 });
+    }
+    const sum = await node.partition(1, machine).read(({ sum }) => sum, { timeoutMs: 60_000 });
+    process.stdout.write(sum + ' beside ' + cache.length);
+    await node.close();`;
+  const flags = ['--max-old-space-size=256', '--expose-gc', '--input-type=module'];
+  await inDirectory(async (directory) => {
+    const words = [...flags, '--eval', source, directory];
+    assert.equal((await promisify(execFile)(process.execPath, words)).stdout, '6 beside 400');
+  });
+});

@@ -33,8 +33,9 @@ export function collectSoon(): void {
 }
 
 /**
- * V8 aborts after four collections in a row that leave 80 % of the heap in use. A restore must get
- * past that point to learn whether its state fits, and gives up by itself if the state does not.
+ * V8 aborts after four collections in a row that leave 80 % of the heap in use, even in a process
+ * that is idle. A node that is full, or whose application has a large cache, stays at that level. A
+ * restore must get past it to learn whether its state fits, and gives up by itself if it does not.
  */
 export function tolerateFullHeap(isTolerated: boolean): void {
   const flag = 'detect-ineffective-gcs-near-heap-limit';

@@ -29,6 +29,8 @@ const collectionMsMax = 20_000;
 /** A low guess at V8's speed, to tell when one of its own collections began. */
 const markedBytesPerMs = 262_144;
 const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
+/** The shares of the heap at which a node may stay for good, although V8 would abort there. */
+const toleratedShares = { min: 0.75, max: 0.9 } as const;
 /** The time between two readings of the system's files about memory. */
 const systemPauseMs = 1_000;
 
@@ -62,6 +64,7 @@ class ProcessGauge implements MemoryGauge {
   #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
   /** When a restore last ran with half of the heap in use, if that was recent. */
   #restoredAtMs: number | undefined;
+  #isTolerated = false;
   /** When the running collection was requested. */
   #askedAtMs: number | undefined;
 
@@ -95,13 +98,19 @@ class ProcessGauge implements MemoryGauge {
 
   #followRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
     const nowMs = systemClock.monotonicMs();
-    if (phase === 'restoring' && heapBytes >= heapLimitBytes / 2) {
-      if (this.#restoredAtMs === undefined) tolerateFullHeap(true);
-      this.#restoredAtMs = nowMs;
-    } else if (nowMs - (this.#restoredAtMs ?? nowMs) >= collectionMsMax) {
-      tolerateFullHeap(false);
+    if (phase === 'restoring' && heapBytes >= heapLimitBytes / 2) this.#restoredAtMs = nowMs;
+    else if (nowMs - (this.#restoredAtMs ?? nowMs) >= collectionMsMax)
       this.#restoredAtMs = undefined;
-    }
+    this.#reviewTolerance();
+  }
+
+  #reviewTolerance(): void {
+    const share = (this.#last?.heapBytes ?? 0) / this.#heapLimitBytes;
+    const isTolerated =
+      this.#restoredAtMs !== undefined ||
+      (share >= toleratedShares.min && share < toleratedShares.max);
+    if (isTolerated !== this.#isTolerated) tolerateFullHeap(isTolerated);
+    this.#isTolerated = isTolerated;
   }
 
   #reading(needs: MemoryNeeds | undefined): MemoryReading {
@@ -195,6 +204,7 @@ class ProcessGauge implements MemoryGauge {
     };
     this.#peakBytes = heapBytes;
     this.#askedAtMs = undefined;
+    this.#reviewTolerance();
   }
 }
 
