@@ -138,7 +138,10 @@ test('a partition whose refusals exceed what a stop stores is replayed (slow)', 
   const node = await cluster.open('a', { stateMachine: twice });
   const reading = ids.map((id) => node.partition(id, twice).read(({ sum }) => sum));
   const sums = await cluster.drive(Promise.all(reading));
-  assert.deepEqual(sums.sort(), [...Array<number>(partitions - 1).fill(1), 2]);
+  assert.deepEqual(
+    sums.sort((a, b) => a - b),
+    [...Array<number>(partitions - 1).fill(1), 2],
+  );
 });
 
 test('a snapshot that fails or never ends costs the stop a bounded time, and no write (slow)', async () => {

@@ -304,7 +304,9 @@ test('a node rebuilds only so many replicas at a time, and then the next (slow)'
   await cluster.openAll();
   for (let id = 1; id <= partitions; id++) {
     const node = cluster.node('a');
-    const input = [...'abcdefghijklmnop'].find((key) => node.partitionOf(key) === id) as string;
+    const input = 'abcdefghijklmnop'
+      .split('')
+      .find((key) => node.partitionOf(key) === id) as string;
     await cluster.drive(
       node.route(input, sound).replicate({ name: 'add', input }, { retry: true }),
     );
