@@ -29,15 +29,16 @@ const noText = 'an error that has no text';
 
 function ownText(error: unknown): string {
   try {
-    const isObject = typeof error === 'object' && error !== null;
-    const text = isObject && error.toString === undefined ? '[object ' : textOf(error);
-    return (isObject && text.startsWith('[object ') ? objectText(error) : text).slice(
-      0,
-      errorTextLengthMax,
-    );
+    return (isBare(error) ? objectText(error) : textOf(error)).slice(0, errorTextLengthMax);
   } catch {
     return noText;
   }
+}
+
+/** Whether it is an object without a text of its own. */
+function isBare(error: unknown): error is object {
+  if (typeof error !== 'object' || error === null) return false;
+  return error.toString === undefined || textOf(error).startsWith('[object ');
 }
 
 function textOf(value: unknown): string {

@@ -93,9 +93,11 @@ export function applicationMachine(
   if (typed !== undefined && nameOfMachine(settings, factory) === undefined)
     checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
-  if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
-  if (typed !== undefined) typed.watch = new MachineWatch(settings);
-  if (typed !== undefined && !settings.compareReplicas) typed.hasher = undefined;
+  if (typed !== undefined) {
+    Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
+    typed.watch = new MachineWatch(settings);
+    if (!settings.compareReplicas) typed.hasher = undefined;
+  }
   if (machine !== undefined && typed?.store !== undefined) {
     Object.assign(typed, { home: settings.storeHome, partitionId });
     if (isTemporary(settings.storeHome)) Reflect.deleteProperty(machine, 'appliedIndex');

@@ -101,7 +101,7 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
   await restoreAll(replicas, async (partition) => {
     if (replicas.skips.stops.has(partition.id)) await takeWantedSkip(replicas, partition);
     restoredIndexes.set(partition, partition.applying.machineIndex);
-    const note = replays.notes.get(partition.storage.durableBase?.stored?.name ?? '');
+    const note = noteOf(replays, partition);
     if (note === undefined) return;
     resumeCheckpoints(replicas, partition, note.progress);
     await outcomesOf(replicas, partition, {
@@ -151,7 +151,7 @@ export async function storeMachines(
     .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
   const notes = new Map<Partition, StopNote>();
   for (const partition of partitions) {
-    const note = replays.notes.get(partition.storage.durableBase?.stored?.name ?? '');
+    const note = noteOf(replays, partition);
     if (note !== undefined) notes.set(partition, note);
   }
   let refusedCount = [...notes.values()].reduce((sum, note) => sum + refusedIn(note), 0);
@@ -174,6 +174,11 @@ export async function storeMachines(
       storeMetaLazily(replicas, metaKeys.stopNotes, encode(stopNotesCodec, [...notes.values()]));
   });
   await Promise.all(Array.from({ length: snapshotsAtOnce }, storeNext));
+}
+
+/** The note of the snapshot that is the base of the partition's log. */
+function noteOf({ notes }: Replays, { storage }: Partition): StopNote | undefined {
+  return notes.get(storage.durableBase?.stored?.name ?? '');
 }
 
 function refusedIn(note: StopNote | undefined): number {

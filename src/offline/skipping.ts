@@ -15,6 +15,7 @@ import {
   stopText,
   storedSkips,
 } from '../node/shared/formats/skips.ts';
+import type { StoreItem } from '../ports/store-items.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
 
 /**
@@ -59,15 +60,26 @@ export function evidenceIn(path: string): string {
   return join(path, 'evidence');
 }
 
+/** The node's metadata among the items of a closed store. */
+export async function metadataIn(
+  items: AsyncIterable<StoreItem>,
+): Promise<Map<string, Uint8Array>> {
+  const meta = new Map<string, Uint8Array>();
+  for await (const item of items)
+    if (item.kind === 'metadata') meta.set(item.name, new Uint8Array(item.value));
+  return meta;
+}
+
 /** The last stop of each partition. @throws WAL_CORRUPT */
 export function stopsIn(
   meta: ReadonlyMap<string, Uint8Array>,
   evidenceDirectory: string | undefined,
 ): Stop[] {
-  const stops = new Map(storedSkips(meta).stops.map((stop) => [stop.partitionId, stop]));
+  const stored = storedSkips(meta);
+  const stops = new Map(stored.stops.map((stop) => [stop.partitionId, stop]));
   for (const note of readNotes(evidenceDirectory))
     if (stops.get(note.partitionId)?.isSkipWanted !== true) stops.set(note.partitionId, note);
-  const skipped = new Set(storedSkips(meta).skips.map(entryName));
+  const skipped = new Set(stored.skips.map(entryName));
   return [...stops.values()].filter((stop) => !skipped.has(entryName(stop)));
 }
 

@@ -6,13 +6,14 @@ import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { type Disk, inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
 import { damageError } from './health.ts';
+import { corruptVirtualTableCode } from './result-codes.ts';
 import { quoted } from './sql.ts';
 
 /** A database up to this size is read at once, which is quicker than to start a thread. */
 const inlineBytesMax = 1_048_576;
 
 /** SQLITE_ERROR and SQLITE_CORRUPT_VTAB, from a generated column or a virtual table. */
-const ofRows: readonly number[] = [1, 267];
+const ofRows: readonly number[] = [1, corruptVirtualTableCode];
 
 /** The setting that lets a database give free pages back. It must precede the first table. */
 export const shrinkable = 'PRAGMA auto_vacuum = INCREMENTAL';

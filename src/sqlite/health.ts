@@ -7,9 +7,10 @@ import { reasonOf } from '../typed/commands/thrown.ts';
 import { type Instance, type StoreTrouble, troubleKinds } from '../typed/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { type Files, isOutOfRoom, takesBytes } from './files.ts';
+import { corruptCode, fullCode } from './result-codes.ts';
 
 /** SQLite's primary result codes. */
-const codes = { io: 10, corrupt: 11, full: 13, cannotOpen: 14, noDatabase: 26 };
+const codes = { io: 10, corrupt: corruptCode, full: fullCode, cannotOpen: 14, noDatabase: 26 };
 /** SQLITE_IOERR_FSYNC and SQLITE_IOERR_DIR_FSYNC, after which nobody knows what is on the disk. */
 const syncCodes: readonly number[] = [1_034, 1_290];
 const causesMax = 8;

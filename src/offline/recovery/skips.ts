@@ -7,14 +7,13 @@ import { metaKeys } from '../../node/shared/formats/meta.ts';
 import { storedSkips, withoutSkipped } from '../../node/shared/formats/skips.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { metadataIn } from '../skipping.ts';
 
 type Items = (only?: PartitionId) => AsyncIterable<StoreItem>;
 
 /** @throws WAL_CORRUPT */
 export async function decidedItems(items: Items): Promise<Items> {
-  const meta = new Map<string, Uint8Array>();
-  for await (const item of items(0))
-    if (item.kind === 'metadata') meta.set(item.name, new Uint8Array(item.value));
+  const meta = await metadataIn(items(0));
   const skips = Map.groupBy(storedSkips(meta).skips, ({ partitionId }) => partitionId);
   const genesis = meta.get(metaKeys.genesis);
   if (skips.size === 0 || genesis === undefined) return items;

@@ -1,7 +1,7 @@
 // The stops and skips of the store in a directory, for `kommander wal skip`.
 
 import { entryName, stopText, storedSkips } from '../../node/shared/formats/skips.ts';
-import { evidenceIn, skipEntry, stopsIn } from '../skipping.ts';
+import { evidenceIn, metadataIn, skipEntry, stopsIn } from '../skipping.ts';
 import { withClosedStore } from './engines.ts';
 
 export interface ListedEntry {
@@ -14,9 +14,7 @@ export interface ListedEntry {
 /** @throws as `withClosedStore` */
 export function listSkips(path: string): Promise<ListedEntry[]> {
   return withClosedStore(path, async (store) => {
-    const meta = new Map<string, Uint8Array>();
-    for await (const item of store.items(0))
-      if (item.kind === 'metadata') meta.set(item.name, new Uint8Array(item.value));
+    const meta = await metadataIn(store.items(0));
     const stops = stopsIn(meta, evidenceIn(path));
     const skips = [...storedSkips(meta).skips, ...stops.filter((stop) => stop.isSkipWanted)];
     return [
