@@ -14,7 +14,7 @@ import { TracerProvider } from '@opentelemetry/sdk-trace';
 import { assert, must } from '../src/base/assert.ts';
 import { seededRandom } from '../src/base/random.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
-import { metricsAnswer } from '../src/server/http/operators/metrics/exposition.ts';
+import { metricsAnswer } from '../src/http/operators/metrics/exposition.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { PulledMetrics } from '../test/support/pulled-metrics.ts';

@@ -59,7 +59,7 @@ export function build() {
 }
 
 /** The projects of the compiler that lead to all of the package. */
-export const packageProjects = ['src/server', 'src/dashboard', 'src/sqlite', 'src/testing'];
+export const packageProjects = ['src/cli', 'src/dashboard', 'src/sqlite', 'src/testing'];
 
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {

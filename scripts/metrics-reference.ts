@@ -3,8 +3,8 @@
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { prometheusName, underscored } from '../src/http/operators/metrics/names.ts';
 import { metricTable } from '../src/node/services/metrics/table.ts';
-import { prometheusName, underscored } from '../src/server/http/operators/metrics/names.ts';
 import { fail, root } from './bootstrap.mjs';
 
 export const metricsPage = 'docs/reference/metrics.md';

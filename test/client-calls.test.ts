@@ -13,8 +13,8 @@ import { staticDiscovery } from '../src/discovery/static.ts';
 import { openNode } from '../src/node/node.ts';
 import type { KommanderNode } from '../src/node/shared/api/node.ts';
 import type { StateMachine } from '../src/ports/state-machine.ts';
-import { commandEntryType, encodeCommand } from '../src/server/store/command.ts';
-import { KeyValueMachine } from '../src/server/store/machine.ts';
+import { commandEntryType, encodeCommand } from '../src/server/keys/store/command.ts';
+import { KeyValueMachine } from '../src/server/keys/store/machine.ts';
 import { grpcTransport } from '../src/transport/grpc.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import {

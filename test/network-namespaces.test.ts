@@ -164,7 +164,7 @@ test('a machine on two networks hears each of them, one that comes later, and on
 test('a machine on which nobody is heard is told of before a demo starts nodes that would wait for ever', (t) => {
   const machines = networkNamespaces(t, { machines: 1 });
   if (machines === undefined) return;
-  const check = new URL('../src/server/demo/multicast-check.ts', import.meta.url).href;
+  const check = new URL('../src/cli/demo/multicast-check.ts', import.meta.url).href;
   const script = `
     const socket = require('node:dgram').createSocket('udp4');
     socket.bind(1900, async () => {

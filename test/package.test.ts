@@ -80,8 +80,8 @@ test(
 
 test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
   const program = String.raw`
-    const { openHttpApi } = await import(new URL('server/http/api.js', import.meta.resolve('kommander')));
-    const api = await openHttpApi({ listen: '127.0.0.1:0' });
+    const { openServerApi } = await import(new URL('server/api.js', import.meta.resolve('kommander')));
+    const api = await openServerApi({ listen: '127.0.0.1:0' });
     const paths = new Set(['/']);
     for (const path of paths) {
       const answer = await fetch('http://' + api.endpoint + path);

@@ -15,11 +15,11 @@ const root = path.dirname(import.meta.dirname);
  * and why.
  */
 const timeExceptions: Readonly<Record<string, string>> = {
-  'src/client/runtime.ts': 'is to the web platform what src/time is to Node.js',
+  'src/client/core/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
-  'src/server/demo/': 'drives real processes from outside, and measures them',
-  'src/server/http/api.ts': 'bounds how long real sockets may take to drain',
-  'src/server/http/keys/leases.ts': 'draws the id of a lease, which is its secret',
+  'src/cli/demo/': 'drives real processes from outside, and measures them',
+  'src/server/api.ts': 'bounds how long real sockets may take to drain',
+  'src/server/keys/routes/leases.ts': 'draws the id of a lease, which is its secret',
   'src/server/serve/serve.ts': 'bounds the end of a real process',
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
   'src/transport/shared/transport-options.ts':
@@ -51,6 +51,24 @@ const publicEntries = Object.values(manifest.exports).flatMap(
 );
 
 /**
+ * The library only as users import it, and stores only through one file. The rest knows nothing of
+ * Raft: utilities, the clock, child processes, the port, and the format that it shares with
+ * clients.
+ */
+const forPrograms = [
+  ...publicEntries,
+  'offline/index',
+  'base',
+  'time/system-clock',
+  'net/index',
+  'processes/index',
+  'client/protocol/',
+  'http',
+  'recipes',
+  'recipes/http',
+];
+
+/**
  * Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file,
  * `client/protocol/` that folder.
  */
@@ -71,6 +89,18 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   sqlite: ['base', 'raft/types', 'ports', 'time', 'typed', 'wal/directory/node-sqlite'],
   node: ['base', 'raft', 'cluster', 'ports', 'time', 'typed'],
   worker: ['base', 'typed', 'raft/types', 'cluster', 'ports', 'time', 'node'],
+  http: [
+    'base',
+    'raft/types',
+    'ports',
+    'cluster',
+    'time',
+    'typed',
+    'net/index',
+    'node',
+    'transport/network-transport',
+    'client/protocol/',
+  ],
   start: [
     'base',
     'ports',
@@ -80,6 +110,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'discovery',
     'node',
     'worker',
+    'http/option',
     'processes/index',
   ],
   offline: ['base', 'typed', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
@@ -92,21 +123,15 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'ports/clock',
     'time/timestamp',
     'base/json-flaws',
+    'http/option',
+    'recipes/http/group',
   ],
-  dashboard: ['index', 'server'],
-  // The library only as users import it, and stores only through one file. The rest knows nothing
-  // of Raft: utilities, the clock, child processes, HTTP and TLS, and the format that the server
-  // shares with its client.
-  server: [
-    ...publicEntries,
-    'offline/index',
-    'base',
-    'time/system-clock',
-    'net/index',
-    'processes/index',
-    'client/protocol/',
-    'recipes',
-  ],
+  'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
+  dashboard: ['index', 'http'],
+  // As the server, whose options it reads.
+  cli: [...forPrograms, 'server'],
+  // `main.ts` stays where releases have had it.
+  server: [...forPrograms, 'cli/command-line'],
   testing: [
     'base',
     'typed',
@@ -169,7 +194,7 @@ test('the server uses the library through its public entries and src/offline alo
   const server = { path: 'src/server/main.ts', lines: [] };
   const reachable = code
     .map((file) => file.path)
-    .filter((target) => !/^src\/(?:server|base|recipes|client\/protocol)\//.test(target))
+    .filter((target) => !/^src\/(?:server|cli|http|base|recipes|client\/protocol)\//.test(target))
     .filter((target) => mayImport(server, target) && !publicEntries.includes(target.slice(4, -3)));
   assert.deepEqual(reachable, [
     'src/net/index.ts',
@@ -198,7 +223,9 @@ test('code never imports a test', () => {
 
 test('only the server, its dashboard and the recipes import index.ts from inside src/', () => {
   const offenders = sources
-    .filter((file) => !['server', 'dashboard', 'recipes'].includes(folderOf(file)))
+    .filter(
+      (file) => !['server', 'cli', 'dashboard', 'recipes', 'recipes/http'].includes(folderOf(file)),
+    )
     .flatMap((file) => importsOf(file).map((each) => ({ ...each, file })))
     .filter(({ file, target }) => target.startsWith('.') && isIndex(resolveImport(file, target)))
     .map(({ at, target }) => `${at} imports ${target}`);
@@ -343,6 +370,7 @@ function isIndex(file: string): boolean {
 
 /** The folder of `src/` that a file belongs to; `index` for the files of `src/` itself. */
 function folderOf(file: SourceFile): string {
+  if (file.path.startsWith('src/recipes/http/')) return 'recipes/http';
   const [, folder = '', rest] = file.path.split('/');
   return rest === undefined ? folder.replace(/\.ts$/, '') : folder;
 }

@@ -44,7 +44,7 @@ export async function securityOf(
   if (kind === 'shared-secret') return () => ({ mode: 'shared-secret', secrets });
   const certificates = join(directory, 'certificates');
   // Loaded here, so that it does not count in the memory of the nodes.
-  const { writeCertificates } = await import('../../src/server/certificates/certificates.ts');
+  const { writeCertificates } = await import('../../src/cli/certificates/certificates.ts');
   await writeCertificates({ directory: certificates, nodes, hosts: [] });
   return (nodeId) => {
     const files = {

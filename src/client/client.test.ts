@@ -14,10 +14,10 @@ import {
   virtualTime,
 } from '../../test/support/scripted-client.ts';
 import { hashOfKey } from '../cluster/hash-ranges.ts';
-import { callsMax, periodMs, trialCallsMax } from './admission.ts';
 import type { Client } from './api.ts';
-import { patienceMs } from './calling.ts';
-import { avoidedMsMax } from './servers.ts';
+import { callsMax, periodMs, trialCallsMax } from './core/admission.ts';
+import { patienceMs } from './core/calling.ts';
+import { avoidedMsMax } from './core/servers.ts';
 import { createClient } from './with-recipes.ts';
 
 const written: Step = () => Response.json({ partition: 1, index: 2, term: 1, timestamp: 9 });

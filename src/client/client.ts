@@ -4,17 +4,17 @@
 import { isKommanderError } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
 import type { SharedRecipes } from '../recipes/shared.ts';
-import { newAdmission } from './admission.ts';
 import type { Client, ClientOptions, ListOptions } from './api.ts';
-import { checkedUrls, checkedValue, checkOptions, clientOptionTable } from './arguments.ts';
-import { closeLeases, grantLease, type Lessee } from './leasing.ts';
-import { exportKeys, getStatus, getValue, listKeys } from './reading.ts';
-import { randomId } from './runtime.ts';
-import { serversAt } from './servers.ts';
-import type { Writer } from './sessions.ts';
-import { deleteRange, transact } from './transactions.ts';
-import { watchKeys } from './watching.ts';
-import { importLines, writeOnce } from './writing.ts';
+import { newAdmission } from './core/admission.ts';
+import { checkedUrls, checkedValue, checkOptions, clientOptionTable } from './core/arguments.ts';
+import { randomId } from './core/runtime.ts';
+import { serversAt } from './core/servers.ts';
+import type { Writer } from './core/sessions.ts';
+import { closeLeases, grantLease, type Lessee } from './keys/leasing.ts';
+import { exportKeys, getStatus, getValue, listKeys } from './keys/reading.ts';
+import { deleteRange, transact } from './keys/transactions.ts';
+import { watchKeys } from './keys/watching.ts';
+import { importLines, writeOnce } from './keys/writing.ts';
 
 export type KeyClient = Omit<Client, keyof SharedRecipes | 'listSchedules'>;
 

@@ -7,16 +7,16 @@ import { followingLink, type RemoteLink } from '../recipes/calls/following.ts';
 import { type Call, jsonTextOf } from '../recipes/operation.ts';
 import type { ScheduleStatus } from '../recipes/schedules/schedule.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
-import { whenAdmitted } from './admission.ts';
 import type { CallOptions, Client } from './api.ts';
-import { checkOptions, getRules, scheduleListRules, writeRules } from './arguments.ts';
-import type { Request } from './attempts.ts';
-import { callServers } from './calling.ts';
+import { whenAdmitted } from './core/admission.ts';
+import { checkOptions, getRules, scheduleListRules, writeRules } from './core/arguments.ts';
+import type { Request } from './core/attempts.ts';
+import { callServers } from './core/calling.ts';
+import { webClock } from './core/runtime.ts';
+import { recipesKey } from './core/servers.ts';
+import { inSession, type Writer } from './core/sessions.ts';
 import { type Fields, fieldsIn } from './protocol/answers.ts';
 import { batchLimits, type RecipeOperation } from './protocol/batch.ts';
-import { webClock } from './runtime.ts';
-import { recipesKey } from './servers.ts';
-import { inSession, type Writer } from './sessions.ts';
 
 /** A node holds a query for this share of `attemptMs`, so that its answer comes in time. */
 const heldShare = 2 / 3;

@@ -1,9 +1,9 @@
 // The actions, as data: what to choose, the plan, and the request that carries it out. The node
 // decides what is safe.
 
+import type { StepsJson } from '../http/operators/json/members.ts';
+import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.ts';
 import type { ClusterOverview, Explanation } from '../index.ts';
-import type { StepsJson } from '../server/http/json/members.ts';
-import type { BalanceJson, ChangeJson } from '../server/http/json/partitions.ts';
 import { archiveBytesMax, archiveOf } from './backup-archive.ts';
 import { ask, send } from './requests.ts';
 import { counted, idRuns, size, whole } from './words.ts';

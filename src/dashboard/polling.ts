@@ -1,7 +1,7 @@
 // Keeps the state current, one round of requests at a time, and notices when it is not.
 
+import type { Access } from '../http/token-lines.ts';
 import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
-import type { Access } from '../server/input/token-lines.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';

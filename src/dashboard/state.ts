@@ -1,7 +1,7 @@
 // Everything that the page shows. Views are functions of it; whoever changes it calls `update`.
 
+import type { Access } from '../http/token-lines.ts';
 import type { Explanation } from '../index.ts';
-import type { Access } from '../server/input/token-lines.ts';
 import type { Action, Plan } from './actions.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';

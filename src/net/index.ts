@@ -46,3 +46,4 @@ export { listenAt } from './listen-at.ts';
 export { belongsTo } from './tls/certificate-owner.ts';
 export { certificatesIn, loadTlsContents } from './tls/contents.ts';
 export { openTlsMaterial, type TlsMaterial } from './tls/material.ts';
+export { checkDirectory, readWrittenBytes, readWrittenText } from './written-file.ts';

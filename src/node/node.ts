@@ -196,6 +196,7 @@ export function nodeOf(host: Host): KommanderNode {
       checkServing(host.replicas, partition);
       await waited<NodeId>(limits, (wait) => submitTransfer(host.replicas, partition, to, wait));
     },
+    _readLog: (range) => host.replicas.wal.read(range),
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(

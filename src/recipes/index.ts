@@ -1,5 +1,8 @@
 // The public API of `kommander/recipes`. The recipes use nothing of the library but its public API.
 
+import type { MachineWithRoutes } from '../http/option.ts';
+import { recipeMachine as machine } from './node/machine.ts';
+
 export type { KeepOptions, KeptEntry } from './maps/keeping.ts';
 export type {
   MapChange,
@@ -10,6 +13,10 @@ export type {
   WatchOptions,
 } from './maps/map.ts';
 export type { LeaderTask, LeaderTaskOptions, Task } from './node/leader-task.ts';
-export { recipeMachine } from './node/machine.ts';
 export { openRecipes, type Recipes, type RecipesOptions } from './recipes.ts';
 export type * from './shared-types.ts';
+
+/** The state machine of a partition with recipes. A node that has it serves them at its port. */
+export const recipeMachine: typeof machine = Object.assign(machine, {
+  _routes: async () => (await import('./http/group.ts')).recipeGroup,
+} satisfies MachineWithRoutes);

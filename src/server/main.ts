@@ -16,7 +16,7 @@ function isSupported(version: string): boolean {
 if (process.argv[2] === 'serve') takeSignals();
 
 if (isSupported(process.versions.node)) {
-  const { runCommandLine } = await import('./cli/command-line.ts');
+  const { runCommandLine } = await import('../cli/command-line.ts');
   await runCommandLine(process.argv, import.meta.filename);
 } else {
   process.stderr.write(

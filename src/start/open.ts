@@ -1,11 +1,11 @@
 // The public `openNode`. It completes the options of a node that has `data`, and decides in which
-// thread the node runs. The folder `worker` is loaded only for the option `worker`.
+// thread the node runs. The folders `worker` and `http` are loaded only for their options.
 
 import { openNode as openInThisThread } from '../node/node.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { withDefaults } from './defaults.ts';
-import type { DirectoryOptions, StartOptions } from './options.ts';
+import type { DirectoryOptions, PortOptions, StartOptions } from './options.ts';
 
 /**
  * Opens a node that keeps everything in the directory `data`. Without `nodeId` it is a cluster of
@@ -25,9 +25,21 @@ export function openNode(options: StartOptions): Promise<KommanderNode>;
  * Opens a node whose options name its id, its address and its adapters. It needs no `data`, but the
  * type allows it: the compiler reports only the last overload, and should not blame `data` there.
  */
-export function openNode(options: NodeOptions & Partial<DirectoryOptions>): Promise<KommanderNode>;
-export async function openNode(given: StartOptions | NodeOptions): Promise<KommanderNode> {
+export function openNode(
+  options: NodeOptions & Partial<DirectoryOptions> & PortOptions,
+): Promise<KommanderNode>;
+export async function openNode(
+  all: (StartOptions | NodeOptions) & PortOptions,
+): Promise<KommanderNode> {
+  const { http, ...others } = { ...all };
+  const given = http === undefined && !('http' in Object(all)) ? all : others;
   const options = hasAdapters(given) ? given : await withDefaults(given);
+  if (http === undefined) return openInAnyThread(options);
+  const { openWithPort } = await import('../http/option.ts');
+  return openWithPort(http, options, openInAnyThread);
+}
+
+async function openInAnyThread(options: NodeOptions): Promise<KommanderNode> {
   if (options.worker !== true) return openInThisThread(options);
   const { openInWorker } = await import('../worker/application/opening.ts');
   return openInWorker(options);

@@ -3,6 +3,7 @@
 
 import { aFunction, aPath, type OptionTable } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
+import type { HttpOptions } from '../node/shared/api/http.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { Authenticate } from '../ports/authenticate.ts';
 import type { SecurityOptions } from '../transport/security/security-options.ts';
@@ -12,8 +13,17 @@ type Derived = 'nodeId' | 'listen' | 'wal' | 'transport';
 /** The options of `openNode` with a data directory. Every other option overrides its default. */
 export interface StartOptions
   extends DirectoryOptions,
+    PortOptions,
     Omit<NodeOptions, Derived>,
     Partial<Pick<NodeOptions, Derived>> {}
+
+export interface PortOptions {
+  /**
+   * Gives the node [an HTTP port](docs/build/client.md): for its services, the dashboard, probes,
+   * metrics and the command line.
+   */
+  readonly http?: HttpOptions | undefined;
+}
 
 export interface DirectoryOptions {
   /**

@@ -15,10 +15,10 @@ import { type TestContext, test } from 'node:test';
 import { writeSelfSigned } from '../../test/support/certificates.ts';
 import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
+import { writeCertificates } from '../cli/certificates/certificates.ts';
 import { fingerprintOf } from '../net/tls/certificate-owner.ts';
 import type { Clock } from '../ports/clock.ts';
 import { Lane } from '../ports/transport.ts';
-import { writeCertificates } from '../server/certificates/certificates.ts';
 import {
   type BenchNode,
   type TransportBench,

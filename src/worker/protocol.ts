@@ -33,7 +33,7 @@ import type {
   StateMachine,
 } from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
-import type { PartitionId } from '../ports/wal.ts';
+import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from '../typed/commands/recent-outcomes.ts';
 import type { ApplyBug, StoreTrouble } from '../typed/instance.ts';
@@ -102,6 +102,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     partitionId: PartitionId,
     options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
   ): Promise<void>;
+  _readLog: Wal['read'];
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;
   backup(sink: Sink<Uint8Array>, options: { readonly signal: AbortSignal }): Promise<void>;

@@ -1,8 +1,8 @@
 // Makes one replica of a server differ, as a faulty memory module would: the log is right, and the
 // state is not.
 
-import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
-import { KeyValueMachine } from '../../src/server/store/machine.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/keys/store/command.ts';
+import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 
 /**
  * An `apply` for all machines of this process. The first one that applies a put of `key` stores its

@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'no
 import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { signCertificate } from '../../src/server/certificates/signing.ts';
+import { signCertificate } from '../../src/cli/certificates/signing.ts';
 import { allReady, type NodeProcess, openProcesses } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import type { CertificatesOf } from '../support/certificates.ts';
@@ -113,8 +113,8 @@ export function shiftedClock(file: string): Record<string, string> {
 
 /** The variables with which a server stores the first value of `key` with a wrong bit. */
 export function faultyMemory(key: string): Record<string, string> {
-  const [machine, fault] = ['../../src/server/store/machine.ts', './flipped-bit.ts'].map((path) =>
-    JSON.stringify(import.meta.resolve(path)),
+  const [machine, fault] = ['../../src/server/keys/store/machine.ts', './flipped-bit.ts'].map(
+    (path) => JSON.stringify(import.meta.resolve(path)),
   );
   const source = `import { KeyValueMachine } from ${machine};
     import { withFlippedBit } from ${fault};

@@ -3,9 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rebuildPrompt, verificationText } from '../../src/server/cli/text/comparison.ts';
-import type { ComparisonJson, VerificationJson } from '../../src/server/http/json/comparison.ts';
-import { KeyValueMachine } from '../../src/server/store/machine.ts';
+import { rebuildPrompt, verificationText } from '../../src/cli/text/comparison.ts';
+import type { ComparisonJson, VerificationJson } from '../../src/http/operators/json/comparison.ts';
+import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { withFlippedBit } from '../accidents/flipped-bit.ts';
 import { ServersInProcess, singleServer } from '../server/in-process.ts';
 import { eventually, isReady } from '../server/support.ts';

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { examinationText, warning } from '../../src/cli/doctor/check.ts';
+import { alignedLines } from '../../src/cli/terminal/table.ts';
+import { statusTable } from '../../src/cli/text/status.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { statusTable } from '../../src/server/cli/text/status.ts';
-import { examinationText, warning } from '../../src/server/doctor/check.ts';
-import { alignedLines } from '../../src/server/terminal/table.ts';
 import { singleServer } from '../server/in-process.ts';
 import { runCommand } from '../support/command-line.ts';
 

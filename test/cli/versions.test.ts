@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import { encode } from '../../src/base/codec.ts';
+import { upgradeText } from '../../src/cli/text/upgrade.ts';
 import { OutgoingPayload } from '../../src/node/shared/index.ts';
 import { describeEntry } from '../../src/offline/inspection.ts';
 import { serviceStepCodec } from '../../src/ports/service-steps.ts';
 import { EntryKind } from '../../src/raft/types.ts';
-import { upgradeText } from '../../src/server/cli/text/upgrade.ts';
 import { encodeCall } from '../../src/typed/service/formats.ts';
 
 function shown(type: string, data: Uint8Array): unknown {

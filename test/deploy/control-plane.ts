@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
-import { writeCertificates } from '../../src/server/certificates/certificates.ts';
+import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
 import { bridgeAddress } from './network.ts';
 import { soon, startServer } from './programs.ts';
 

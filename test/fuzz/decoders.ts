@@ -29,7 +29,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'sqlite/copies.ts#readerOf': 'not from bytes: it opens a connection',
   'node/services/events/subscription.ts#readPage':
     'asks a partition; the codec of the answer is fuzzed',
-  'server/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
+  'server/keys/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
   'node/shared/formats/meta.ts#decodeMetadata':
     'only gives an error its type; its callers are fuzzed',
@@ -44,11 +44,10 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/replica/calls/requests.ts#readHere': 'not from bytes: a read of a replica',
   'node/replica/calls/requests.ts#readAndUse': 'not from bytes: a read of a replica',
   'raft/raft.ts#readIndex': 'not from bytes: a read of the paper',
-  'server/demo/load.ts#readLinearizably': 'asks the nodes that the demo has started',
-  'server/http/tokens.ts#readTokenFile': 'reads a file and gives its text on as it is',
-  'server/input/written-file.ts#readWrittenBytes':
-    'reads a file up to a bound and gives it on as it is',
-  'server/input/written-file.ts#readWrittenText':
+  'cli/demo/load.ts#readLinearizably': 'asks the nodes that the demo has started',
+  'http/tokens.ts#readTokenFile': 'reads a file and gives its text on as it is',
+  'net/written-file.ts#readWrittenBytes': 'reads a file up to a bound and gives it on as it is',
+  'net/written-file.ts#readWrittenText':
     'reads a file in one of three encodings; src/base/written-text.test.ts',
   'testing/simulation/platform/disk-rows.ts#decodeLog':
     'of the simulated disk, which nobody else writes',

@@ -7,6 +7,9 @@ import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { MalformedBytesError, writeUint32, writeUint53 } from '../../src/base/bytes.ts';
 import { isErrorDetails } from '../../src/base/errors.ts';
+import { httpPeers, parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
+import { request } from '../../src/cli/remote/requests.ts';
+import { targetAt } from '../../src/cli/remote/target.ts';
 import { decodeSystemState, genesisState } from '../../src/cluster/system-state.ts';
 import {
   encodeCrashReport,
@@ -26,11 +29,8 @@ import {
 } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
+import { readState } from '../../src/server/keys/store/snapshot.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
-import { httpPeers, parsePeerUrls } from '../../src/server/remote/log-peers.ts';
-import { request } from '../../src/server/remote/requests.ts';
-import { targetAt } from '../../src/server/remote/target.ts';
-import { readState } from '../../src/server/store/snapshot.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { decodeBatchMark, encodeBatchMark, encodeMeta } from '../../src/wal/engine/record.ts';
 import { memoryFiles } from '../../src/wal/files/memory-files.ts';

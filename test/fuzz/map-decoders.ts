@@ -26,8 +26,8 @@ import {
   leasesCodec,
   requestCodec,
   valueCodec,
-} from '../../src/server/store/requests.ts';
-import { pageCodec, watchQueryCodec } from '../../src/server/store/watch-queries.ts';
+} from '../../src/server/keys/store/requests.ts';
+import { pageCodec, watchQueryCodec } from '../../src/server/keys/store/watch-queries.ts';
 import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 

@@ -41,7 +41,7 @@ import {
   Transition,
 } from '../../src/raft/conf-change.ts';
 import { EntryKind, payloadOf, proposedEntry } from '../../src/raft/types.ts';
-import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/keys/store/command.ts';
 import { formatTimestamp, parseTimestamp } from '../../src/time/timestamp.ts';
 import {
   decodeBase,

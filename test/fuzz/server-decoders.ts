@@ -5,38 +5,44 @@ import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { encode } from '../../src/base/codec.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
+import { readDemoOptions } from '../../src/cli/demo/options.ts';
+import { parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
+import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
+import { parseBatch } from '../../src/http/batch.ts';
+import { parseIdempotency } from '../../src/http/idempotency.ts';
+import { parseConsistency, parseForward } from '../../src/http/parameters.ts';
+import { parseTokens } from '../../src/http/token-lines.ts';
 import { parsePreconditions } from '../../src/net/http/preconditions.ts';
 import { parseInteger, parseQuery, parseTarget } from '../../src/net/http/request-target.ts';
 import { jsonOf } from '../../src/net/index.ts';
 import { checkedCall } from '../../src/recipes/node/serving.ts';
-import { readDemoOptions } from '../../src/server/demo/options.ts';
 import {
   commandOf,
   isGroup,
-  parseBatch,
   parseGroup,
   parseOperation,
-} from '../../src/server/http/keys/batch-operations.ts';
-import { parseIdempotency } from '../../src/server/http/keys/idempotency.ts';
+} from '../../src/server/keys/routes/batch-operations.ts';
 import {
-  parseConsistency,
-  parseForward,
   parseIfIndex,
   parseKey,
   parseKeyed,
   parseLifetime,
-} from '../../src/server/http/keys/parameters.ts';
-import { parseTransaction } from '../../src/server/http/keys/transaction-body.ts';
-import { parseTokens } from '../../src/server/input/token-lines.ts';
+} from '../../src/server/keys/routes/parameters.ts';
+import { parseTransaction } from '../../src/server/keys/routes/transaction-body.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/keys/store/command.ts';
+import {
+  decodeExtended,
+  extendedCommandCodec,
+} from '../../src/server/keys/store/extended-command.ts';
+import { decodeQuery } from '../../src/server/keys/store/query.ts';
+import { readState } from '../../src/server/keys/store/snapshot.ts';
+import {
+  firstRevision,
+  formatRevision,
+  parseRevision,
+} from '../../src/server/keys/watch/revision.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
-import { parsePeerUrls } from '../../src/server/remote/log-peers.ts';
-import { parseProfiles } from '../../src/server/remote/profiles.ts';
-import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
-import { decodeExtended, extendedCommandCodec } from '../../src/server/store/extended-command.ts';
-import { decodeQuery } from '../../src/server/store/query.ts';
-import { readState } from '../../src/server/store/snapshot.ts';
-import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { formatTimestamp, parseTimestamp } from '../../src/time/timestamp.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
@@ -101,15 +107,15 @@ export const serverDecoders: readonly Decoder[] = [
     name: 'http-target',
     covers: [
       'net/http/request-target.ts#parseTarget',
-      'server/http/keys/parameters.ts#parseKey',
-      'server/http/keys/parameters.ts#parseKeyed',
+      'server/keys/routes/parameters.ts#parseKey',
+      'server/keys/routes/parameters.ts#parseKeyed',
       'net/http/request-target.ts#parseQuery',
       'net/http/request-target.ts#parseInteger',
-      'server/http/keys/parameters.ts#parseIfIndex',
-      'server/http/keys/parameters.ts#parseLifetime',
-      'server/http/keys/parameters.ts#parseLeaseId',
-      'server/http/keys/parameters.ts#parseForward',
-      'server/http/keys/parameters.ts#parseConsistency',
+      'server/keys/routes/parameters.ts#parseIfIndex',
+      'server/keys/routes/parameters.ts#parseLifetime',
+      'server/keys/routes/parameters.ts#parseLeaseId',
+      'http/parameters.ts#parseForward',
+      'http/parameters.ts#parseConsistency',
       'net/http/request-target.ts#parseChoice',
     ],
     form: 'text',
@@ -150,7 +156,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'watch-revision',
-    covers: ['server/watch/revision.ts#parseRevision'],
+    covers: ['server/keys/watch/revision.ts#parseRevision'],
     form: 'bytes',
     samples: [
       Buffer.from(
@@ -171,7 +177,7 @@ export const serverDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'http-batch',
     covers: ['parseBatch', 'parseOperation', 'parseGroup'].map(
-      (name) => `server/http/keys/batch-operations.ts#${name}`,
+      (name) => `server/keys/routes/batch-operations.ts#${name}`,
     ),
     form: 'text',
     samples: [
@@ -203,7 +209,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-transaction',
-    covers: ['server/http/keys/transaction-body.ts#parseTransaction'],
+    covers: ['server/keys/routes/transaction-body.ts#parseTransaction'],
     form: 'json',
     samples: [
       '{"conditions":[{"key":"a","index":3,"is":"less"},{"key":"b","exists":false},{"key":"c","value":"v"}]}',
@@ -238,7 +244,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-idempotency',
-    covers: ['server/http/keys/idempotency.ts#parseIdempotency'],
+    covers: ['http/idempotency.ts#parseIdempotency'],
     form: 'text',
     samples: ['"a \\"b\\""\n7\n100', '8e03978e-40d5'].map(textSample),
     decode(bytes) {
@@ -262,7 +268,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-command',
-    covers: ['server/store/command.ts#decodeCommand'],
+    covers: ['server/keys/store/command.ts#decodeCommand'],
     form: 'bytes',
     samples: [
       encodeCommand({ operation: 'put', key: 'köy', value: new Uint8Array(40), ifIndex: 300 }),
@@ -275,7 +281,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-extended-command',
-    covers: ['server/store/extended-command.ts#decodeExtended'],
+    covers: ['server/keys/store/extended-command.ts#decodeExtended'],
     form: 'bytes',
     samples: (
       [
@@ -303,7 +309,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-query',
-    covers: ['server/store/query.ts#decodeQuery'],
+    covers: ['server/keys/store/query.ts#decodeQuery'],
     form: 'bytes',
     samples: [textSample('\u0001k\u00f6y'), textSample('\u0001a/b')],
     decode: decodeQuery,
@@ -314,7 +320,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-state',
-    covers: ['server/store/snapshot.ts#readState'],
+    covers: ['server/keys/store/snapshot.ts#readState'],
     form: 'bytes',
     samples: [
       stateBytes(['a', 'b', 'c/d', 'ü']),
@@ -369,7 +375,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'demo-options',
-    covers: ['server/demo/options.ts#readDemoOptions'],
+    covers: ['cli/demo/options.ts#readDemoOptions'],
     form: 'text',
     samples: [textSample('seconds=20&wal=sqlite&partitions=8&killLeaderEvery=5&clients=3&data=x')],
     decode: (bytes) => void readDemoOptions(Object.fromEntries(new URLSearchParams(textOf(bytes)))),
@@ -378,7 +384,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-tokens',
-    covers: ['server/input/token-lines.ts#parseTokens'],
+    covers: ['http/token-lines.ts#parseTokens'],
     form: 'text',
     samples: [
       '# of May\nthe-first-token-0\n\n another-token-1! # Ann\r\nTOKEN="a-third-token-222" read-only',
@@ -390,7 +396,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'profiles',
-    covers: ['server/remote/profiles.ts#parseProfiles'],
+    covers: ['cli/remote/profiles.ts#parseProfiles'],
     form: 'text',
     samples: [textSample('{"p":{"url":["a:7101","https://b/"],"ca":"~/ca"},"q":{"url":"c,d"}}')],
     decode: (bytes) => parseProfiles(textOf(bytes), '/profiles.json'),
@@ -399,7 +405,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'peer-urls',
-    covers: ['server/remote/log-peers.ts#parsePeerUrls'],
+    covers: ['cli/remote/log-peers.ts#parsePeerUrls'],
     form: 'text',
     samples: [textSample('http://127.0.0.1:7101,https://b.example/x/')],
     decode: (bytes) => parsePeerUrls(textOf(bytes)),

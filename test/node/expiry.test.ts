@@ -4,15 +4,20 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { queryKey, writeKey } from '../../src/server/http/keys/calls.ts';
-import { writeExtended } from '../../src/server/http/keys/extended-writes.ts';
-import { answerMsMax, startSweeping, sweepMs } from '../../src/server/leases/sweeping.ts';
-import type { Lifetime } from '../../src/server/store/command.ts';
-import type { LeaseCommand } from '../../src/server/store/extended-command.ts';
-import { firedMax, KeyValueMachine, type LeaseResult } from '../../src/server/store/machine.ts';
-import { answeredKeysMax } from '../../src/server/store/requests.ts';
-import { ChangeSource, passedRenewalsMax } from '../../src/server/watch/source.ts';
+import { answerMsMax, startSweeping, sweepMs } from '../../src/server/keys/leases/sweeping.ts';
+import { queryKey, writeKey } from '../../src/server/keys/routes/calls.ts';
+import { writeExtended } from '../../src/server/keys/routes/extended-writes.ts';
+import type { Lifetime } from '../../src/server/keys/store/command.ts';
+import type { LeaseCommand } from '../../src/server/keys/store/extended-command.ts';
+import {
+  firedMax,
+  KeyValueMachine,
+  type LeaseResult,
+} from '../../src/server/keys/store/machine.ts';
+import { answeredKeysMax } from '../../src/server/keys/store/requests.ts';
+import { ChangeSource, passedRenewalsMax } from '../../src/server/keys/watch/source.ts';
 import { backedUp, restored } from '../support/backups.ts';
+import { writerOf } from '../support/key-writer.ts';
 import { type NodeCluster, type NodeClusterOptions, text } from '../support/node-cluster.ts';
 import { watchCluster } from '../support/watch-cluster.ts';
 
@@ -30,12 +35,16 @@ function sweptCluster(options: NodeClusterOptions = {}): ReturnType<typeof watch
 function put(cluster: NodeCluster, names: readonly string[], lifetime?: Lifetime, value = 'x') {
   const command = { operation: 'put', value: text(value), ifIndex: undefined, lifetime } as const;
   const node = cluster.node('a');
-  return cluster.drive(Promise.all(names.map((key) => writeKey(node, { ...command, key }, {}))));
+  return cluster.drive(
+    Promise.all(names.map((key) => writeKey(writerOf(node), { ...command, key }, {}))),
+  );
 }
 
 /** @returns whether the lease exists afterwards */
 async function write(cluster: NodeCluster, command: LeaseCommand): Promise<boolean> {
-  const commit = await cluster.drive(writeExtended(cluster.node('a'), command.lease, command, {}));
+  const commit = await cluster.drive(
+    writeExtended(writerOf(cluster.node('a')), command.lease, command, {}),
+  );
   return (commit.result as LeaseResult).state !== undefined;
 }
 
@@ -97,7 +106,8 @@ test('very many renewals in a row move the revisions of watchers on', async (t) 
   (await cluster.watch('a')).flow();
   await cluster.run(10);
   const asked = t.mock.method(ChangeSource.prototype, 'changes');
-  const renew = () => writeExtended(cluster.node('a'), lease, { kind: 'renew', lease }, {});
+  const renew = () =>
+    writeExtended(writerOf(cluster.node('a')), lease, { kind: 'renew', lease }, {});
   await cluster.drive(Promise.all(Array.from({ length: passedRenewalsMax + 1 }, renew)));
   await cluster.run(10);
   assert.equal(asked.mock.callCount(), 1);
@@ -149,7 +159,12 @@ test('a sweep reaches every lease of several pages (slow)', async () => {
   // As if each lease had ended between the check of a put and its entry.
   const command = { kind: 'put', value: text(''), ifIndex: undefined } as const;
   const puts = ended.map((key) =>
-    writeExtended(node, key, { ...command, key, lifetime: { kind: 'lease', lease: key } }, {}),
+    writeExtended(
+      writerOf(node),
+      key,
+      { ...command, key, lifetime: { kind: 'lease', lease: key } },
+      {},
+    ),
   );
   await cluster.drive(Promise.all(puts));
   await cluster.run(sweepMs + 100);

@@ -4,19 +4,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../src/base/codec.ts';
-import { writeExtended } from '../../src/server/http/keys/extended-writes.ts';
+import { writeExtended } from '../../src/server/keys/routes/extended-writes.ts';
 import {
   type ExtendedCommand,
   extendedCommandCodec,
   transactionItemsMax,
-} from '../../src/server/store/extended-command.ts';
+} from '../../src/server/keys/store/extended-command.ts';
+import { writerOf } from '../support/key-writer.ts';
 import { text } from '../support/node-cluster.ts';
 import { type WatchCluster, watchCluster } from '../support/watch-cluster.ts';
 
 function putAll(cluster: WatchCluster, keys: readonly string[], value = ''): Promise<unknown> {
   const success = keys.map((key) => ({ kind: 'put', key, value: text(value) }) as const);
   const command = { kind: 'transaction', conditions: [], success, failure: [] } as const;
-  return cluster.drive(writeExtended(cluster.node('a'), keys[0] ?? '', command, { retry: true }));
+  return cluster.drive(
+    writeExtended(writerOf(cluster.node('a')), keys[0] ?? '', command, { retry: true }),
+  );
 }
 
 function versionsOn(cluster: WatchCluster, nodeId: string): unknown[] {

@@ -4,7 +4,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../src/base/http-errors.ts';
 import type { Random } from '../../src/base/random.ts';
-import { LogOrder } from '../../src/server/demo/ledger.ts';
+import { LogOrder } from '../../src/cli/demo/ledger.ts';
 import { type Found, judge, type KeyHistory, newHistory } from './history.ts';
 import { ConnectionFailure, HttpConnection, type HttpReply } from './http-connection.ts';
 

@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import type { HttpLimits } from '../../src/http/limits.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
-import { type HttpApi, openHttpApi } from '../../src/server/http/api.ts';
-import type { HttpLimits } from '../../src/server/http/limits.ts';
+import { openServerApi, type ServerApi } from '../../src/server/api.ts';
 import type { WalName } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
@@ -21,8 +21,8 @@ import { eventually, isReady, serveOptions } from './support.ts';
 async function openFake(
   t: TestContext,
   limits: Partial<HttpLimits> = {},
-): Promise<{ readonly url: string; readonly api: HttpApi; readonly service: FakeService }> {
-  const api = await openHttpApi({ listen: '127.0.0.1:0', limits });
+): Promise<{ readonly url: string; readonly api: ServerApi; readonly service: FakeService }> {
+  const api = await openServerApi({ listen: '127.0.0.1:0', limits });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

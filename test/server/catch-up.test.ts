@@ -4,14 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { catchUpReadsMax, followCatchUp, foundMsMax, newCatchUp } from '../../src/http/catch-up.ts';
+import { getReadiness } from '../../src/http/operators/status.ts';
 import type { Clock } from '../../src/ports/clock.ts';
-import {
-  catchUpReadsMax,
-  followCatchUp,
-  foundMsMax,
-  newCatchUp,
-} from '../../src/server/http/catch-up.ts';
-import { getReadiness } from '../../src/server/http/operators/status.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { fakeError, fakeService } from './fake-node.ts';
 

@@ -9,12 +9,12 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openHttpApi } from '../../src/server/http/api.ts';
+import { openServerApi } from '../../src/server/api.ts';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
 import { type FakeService, fakeError, fakeService } from './fake-node.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
-  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  const api = await openServerApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);
@@ -181,7 +181,7 @@ test('a key that paths do not have is written and listed; one that is no text is
 });
 
 test('a client command says that nothing listens', async (t) => {
-  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  const api = await openServerApi({ listen: '127.0.0.1:0' });
   await api.close();
   const { code, stderr } = await runCommand(['get', 'k', '--http', api.endpoint]);
   assert.match(
@@ -214,7 +214,7 @@ test('commands ask with the token of a file or a variable, and say what is missi
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, 'tokens');
   writeFileSync(file, `# the newest first\n${token}\nan-older-one-of-it\n`);
-  const api = await openHttpApi({ listen: '127.0.0.1:0', tokens: { token } });
+  const api = await openServerApi({ listen: '127.0.0.1:0', tokens: { token } });
   t.after(() => api.close());
   api.attach(fakeService());
   const at = ['--http', api.endpoint];

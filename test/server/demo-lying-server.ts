@@ -10,8 +10,8 @@ if (command === 'serve') {
   process.argv.push('--node-id', 'a', '--members', `a=${listen}`, '--tick-ms', '20');
   await import('../../src/server/main.ts');
 } else {
-  const { runDemo } = await import('../../src/server/demo/demo.ts');
-  const { readDemoOptions } = await import('../../src/server/demo/options.ts');
+  const { runDemo } = await import('../../src/cli/demo/demo.ts');
+  const { readDemoOptions } = await import('../../src/cli/demo/options.ts');
   const load = { seconds: '1', partitions: '1', clients: '4', thinkMs: '5' };
   const options = readDemoOptions({ ...load, json: true, wal: 'memory', data: command });
   process.exitCode = await runDemo(options, import.meta.filename);

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { loopbackMulticast } from '../../src/server/demo/multicast-check.ts';
+import { loopbackMulticast } from '../../src/cli/demo/multicast-check.ts';
 import { jsonLines } from '../cli/support.ts';
 import { quickStart } from '../support/quick-start.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';

@@ -4,16 +4,16 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, readdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { checkCertificates } from '../../src/server/doctor/certificates.ts';
-import { checkNames, type Examination } from '../../src/server/doctor/check.ts';
-import { checkSync } from '../../src/server/doctor/directory.ts';
-import { checkLoopback } from '../../src/server/doctor/ports.ts';
+import { checkCertificates } from '../../src/cli/doctor/certificates.ts';
+import { checkNames, type Examination } from '../../src/cli/doctor/check.ts';
+import { checkSync } from '../../src/cli/doctor/directory.ts';
+import { checkLoopback } from '../../src/cli/doctor/ports.ts';
 import {
   judgeClocks,
   judgeFiles,
   judgeSpace,
   judgeVersions,
-} from '../../src/server/doctor/verdicts.ts';
+} from '../../src/cli/doctor/verdicts.ts';
 import { flagOf } from '../../src/server/options/table.ts';
 import { dataNamesIn } from '../../src/wal/directory/ignored-names.ts';
 import { kommander, replaceFile, scratchPath } from '../accidents/means.ts';

@@ -6,7 +6,12 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { isNearlyFull } from '../../src/base/thresholds.ts';
+import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
+import { lineageOf, pathOf, treeOf } from '../../src/cli/command.ts';
+import { buildProgram } from '../../src/cli/program.ts';
+import { explanationText } from '../../src/cli/text/explain.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
+import type { ServerStart } from '../../src/http/group.ts';
 import {
   type ClusterOverview,
   type Explanation,
@@ -16,12 +21,7 @@ import {
   openNode,
 } from '../../src/index.ts';
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
-import { writeCertificates } from '../../src/server/certificates/certificates.ts';
-import { lineageOf, pathOf, treeOf } from '../../src/server/cli/command.ts';
-import { buildProgram } from '../../src/server/cli/program.ts';
-import { explanationText } from '../../src/server/cli/text/explain.ts';
-import { openHttpApi } from '../../src/server/http/api.ts';
-import type { ServerStart } from '../../src/server/http/service.ts';
+import { openServerApi } from '../../src/server/api.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { grpcTransport } from '../../src/transport/grpc.ts';
 import { restTransport } from '../../src/transport/rest.ts';
@@ -171,7 +171,7 @@ test('the command explains a cluster, a partition and a key, and refuses other p
 
 test('a server without a node says what it waits for, and one that is gone points to the others', async () => {
   const start: ServerStart = { nodeId: 'd', waitReason: undefined, isRefused: false };
-  const api = await openHttpApi({ listen: '127.0.0.1:0', start });
+  const api = await openServerApi({ listen: '127.0.0.1:0', start });
   const url = `http://${api.endpoint}`;
   const causes: unknown[] = [];
   for (const change of [{}, { waitReason: 'no member has answered' }, { isRefused: true }]) {
@@ -217,7 +217,7 @@ test('every command that a finding names exists, with its flags', () => {
     [
       'src/node/services/diagnosis/*.ts',
       'src/{base,node/shared}/wording.ts',
-      'src/server/http/operators/starting.ts',
+      'src/http/operators/starting.ts',
     ],
     { cwd: root },
   );

@@ -3,6 +3,7 @@
 
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
 import { evenRanges } from '../../src/cluster/hash-ranges.ts';
+import type { Attached } from '../../src/http/group.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import type { CommitResult, ReadResult } from '../../src/node/shared/api/calls.ts';
 import type { KommanderNode, NodeStatus, PartitionStatus } from '../../src/node/shared/api/node.ts';
@@ -10,12 +11,13 @@ import type { Route } from '../../src/node/shared/api/routing.ts';
 import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../../src/raft/types.ts';
-import type { KeyValueService } from '../../src/server/http/service.ts';
-import { KeyValueMachine } from '../../src/server/store/machine.ts';
-import { Watches } from '../../src/server/watch/watches.ts';
+import type { KeyStore } from '../../src/server/keys/routes/state.ts';
+import { surveySizes } from '../../src/server/keys/store/key-partitions.ts';
+import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
+import { Watches } from '../../src/server/keys/watch/watches.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 
-export interface FakeService extends KeyValueService {
+export interface FakeService extends Attached, KeyStore {
   /** What the node was asked, in order. */
   readonly calls: FakeCall[];
   /** Makes every call fail until `heal`. */
@@ -288,7 +290,11 @@ export function fakeService(partitionCount = 2): FakeService {
     node,
     machines,
     watches: new Watches(node, systemClock, 1),
-    recipes: { context: needsRealNode },
+    namedMachines: {},
+    keyCounts: {
+      of: (partitionId) => machines.get(partitionId)?.keyCount,
+      survey: (partitionIds, signal) => surveySizes(node, partitionIds, signal),
+    },
     log: {
       async read({ fromIndex, endIndex, bytesMax }) {
         const count = Math.min(endIndex - fromIndex, Math.floor(bytesMax / fakeEntryBytes));

@@ -5,10 +5,10 @@ import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { prometheusName, underscored } from '../../src/http/operators/metrics/names.ts';
 import { metricTable } from '../../src/node/services/metrics/table.ts';
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
-import { openHttpApi } from '../../src/server/http/api.ts';
-import { prometheusName, underscored } from '../../src/server/http/operators/metrics/names.ts';
+import { openServerApi } from '../../src/server/api.ts';
 import { inDirectory, read, root } from '../support/pages.ts';
 import { singleServer } from './in-process.ts';
 
@@ -57,7 +57,7 @@ test('GET /metrics has the metrics of the node and the process (slow)', async (t
 
 test('a server that has no node yet says so in its metrics', async (t) => {
   const start = { nodeId: 'a', waitReason: undefined, isRefused: false };
-  const api = await openHttpApi({ listen: '127.0.0.1:0', start });
+  const api = await openServerApi({ listen: '127.0.0.1:0', start });
   t.after(() => api.close());
   const page = await (await fetch(`http://${api.endpoint}/metrics`)).text();
   assert.match(page, /^kommander_findings\{.*cause="node-starting".*\} 1$/m);

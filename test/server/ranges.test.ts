@@ -4,8 +4,18 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
+import {
+  askEach,
+  askedPartitionsMax,
+  surveyMsMax,
+} from '../../src/http/operators/partition-survey.ts';
 import { type KommanderNode, openNode } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
+import { commandEntryType, encodeCommand } from '../../src/server/keys/store/command.ts';
+import { movesMax, surveySizes } from '../../src/server/keys/store/key-partitions.ts';
+import { listAllKeys } from '../../src/server/keys/store/listing.ts';
+import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
+import { answeredKeysMax } from '../../src/server/keys/store/requests.ts';
 import { calmPeriods, type ResizeLimits } from '../../src/server/serve/resize-plan.ts';
 import {
   lookMs,
@@ -13,17 +23,6 @@ import {
   resizesMax,
   startResizing,
 } from '../../src/server/serve/resizing.ts';
-import { commandEntryType, encodeCommand } from '../../src/server/store/command.ts';
-import { movesMax } from '../../src/server/store/key-partitions.ts';
-import { listAllKeys } from '../../src/server/store/listing.ts';
-import { KeyValueMachine } from '../../src/server/store/machine.ts';
-import {
-  askEach,
-  askedPartitionsMax,
-  surveyMsMax,
-  surveySizes,
-} from '../../src/server/store/partition-survey.ts';
-import { answeredKeysMax } from '../../src/server/store/requests.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';

@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/with-recipes.ts';
+import { waitingRequestsMax } from '../../src/http/limits.ts';
+import { whileWaiting } from '../../src/http/waits.ts';
 import { servedOperations } from '../../src/recipes/node/machine.ts';
-import { waitingRequestsMax } from '../../src/server/http/limits.ts';
-import { whileWaiting } from '../../src/server/http/recipes/waits.ts';
+import { keyMapOf } from '../../src/server/keys/store/key-partitions.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { keyMapOf } from '../../src/server/store/key-partitions.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { newDirectory } from '../support/stored-directory.ts';
@@ -374,7 +374,7 @@ test('a token function that throws costs a client its lease, and not its process
 });
 
 test('only so many requests wait, however many waits each has', async () => {
-  const service = {} as never;
+  const service = { waits: new Map() };
   const { promise, resolve } = Promise.withResolvers<void>();
   const wait = (signal: AbortSignal) => whileWaiting(service, { signal } as never, () => promise);
   const signals = Array.from({ length: waitingRequestsMax }, () => new AbortController().signal);

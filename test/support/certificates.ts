@@ -6,9 +6,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
+import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
+import { type CertificateContent, signCertificate } from '../../src/cli/certificates/signing.ts';
 import type { TlsFiles } from '../../src/ports/tls-files.ts';
-import { writeCertificates } from '../../src/server/certificates/certificates.ts';
-import { type CertificateContent, signCertificate } from '../../src/server/certificates/signing.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 
 /** The files of `name`, which is a node or `client`. */

@@ -8,7 +8,7 @@ import { spawn } from 'node:child_process';
 import type { EventEmitter } from 'node:events';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
-import { runCommandLine } from '../../src/server/cli/command-line.ts';
+import { runCommandLine } from '../../src/cli/command-line.ts';
 import { quickStart } from './quick-start.ts';
 
 /** The script that users start. */

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { loopbackMulticast } from '../../src/server/demo/multicast-check.ts';
+import { loopbackMulticast } from '../../src/cli/demo/multicast-check.ts';
 
 /** One of the machines. */
 export interface Namespace {

@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
-import type { SweepContext } from '../../src/server/leases/sweeping.ts';
-import { commandEntryType, encodeCommand } from '../../src/server/store/command.ts';
-import type { KeyValueResult } from '../../src/server/store/machine.ts';
-import { watchedMachines } from '../../src/server/watch/machines.ts';
-import { Watches, type WatchRequest } from '../../src/server/watch/watches.ts';
+import type { SweepContext } from '../../src/server/keys/leases/sweeping.ts';
+import { commandEntryType, encodeCommand } from '../../src/server/keys/store/command.ts';
+import type { KeyValueResult } from '../../src/server/keys/store/machine.ts';
+import { watchedMachines } from '../../src/server/keys/watch/machines.ts';
+import { Watches, type WatchRequest } from '../../src/server/keys/watch/watches.ts';
 import { type NodeCluster, type NodeClusterOptions, nodeCluster, text } from './node-cluster.ts';
 
 export const watchesMax = 20;

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
+import { httpPeers, logReader, parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { firstRangeState } from '../../src/node/replica/state/ranges.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { repairedItems } from '../../src/offline/repair/entries.ts';
@@ -16,8 +17,7 @@ import { repairStore } from '../../src/offline/repair/repair.ts';
 import { openClosedStore } from '../../src/offline/stores/engines.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
-import { openHttpApi } from '../../src/server/http/api.ts';
-import { httpPeers, logReader, parsePeerUrls } from '../../src/server/remote/log-peers.ts';
+import { openServerApi } from '../../src/server/api.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { factsOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
@@ -422,7 +422,7 @@ test('a log whose end is unknown is only replaced with one of a later term, in w
 test('nodes of other clusters, the node itself and peers without the entries are refused; an interrupted replacement is completed (slow)', async (t) => {
   const cluster = await openCluster(t, 1);
   await cluster.write('one', 10);
-  const foreign = await openHttpApi({ listen: '127.0.0.1:0' });
+  const foreign = await openServerApi({ listen: '127.0.0.1:0' });
   t.after(() => foreign.close());
   foreign.attach(fakeService());
   const itself = cluster.url('c');

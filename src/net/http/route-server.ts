@@ -40,8 +40,10 @@ export interface RequestLimits {
   readonly bodyTimeoutMs?: number;
 }
 
-/** Reads the body of a request. Its first call decides how many bytes it may have. */
-/** @param subject what the error calls a body that is too large */
+/**
+ * Reads the body of a request. Its first call decides how many bytes it may have.
+ * @param subject what the error calls a body that is too large
+ */
 export type ReadBody = (bytesMax: number, subject?: string) => Promise<Uint8Array>;
 
 /** What a route gets of a request. */
@@ -49,8 +51,10 @@ export interface RouteContext<Caller = unknown> {
   /** What `authorize` has returned for the request. */
   readonly caller: Caller;
   readonly method: string;
-  /** The text of the path's parameter, still percent-encoded. */
+  /** The text of the path's first parameter, still percent-encoded. */
   readonly captured: string;
+  /** The texts of its further parameters, likewise. */
+  readonly further: readonly string[];
   readonly query: URLSearchParams | undefined;
   readonly headers: HttpRequest['headers'];
   /** Of the client, or of its proxy. */
@@ -203,11 +207,12 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     const caller = await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
     const { method = '', headers } = request;
-    const { route, captured } = router(method, path);
+    const { route, captured, further } = router(method, path);
     const context: RouteContext<Caller> = {
       caller,
       method,
       captured,
+      further,
       query,
       headers,
       address: () => request.socket.remoteAddress ?? '',

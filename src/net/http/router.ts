@@ -1,20 +1,19 @@
 // Finds what answers a request by its method and path. Both APIs of a node are tables of routes:
-// the HTTP API in src/server/http/routes.ts, and the JSON routes of the node's own port in
+// the HTTP API in the groups of src/http, and the JSON routes of the node's own port in
 // src/transport/calls/node-routes.ts.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 
-/**
- * Routes by request, such as `GET /v1/partitions/{partition}/log`. A path has one parameter at
- * most.
- */
+/** Routes by request, such as `GET /v1/partitions/{partition}/log`. */
 export type RouteTable<Route> = Readonly<Record<string, Route>>;
 
 export interface FoundRoute<Route> {
   readonly route: Route;
-  /** The text of the parameter, still percent-encoded; empty when the path has none. */
+  /** The text of the first parameter, still percent-encoded; empty when the path has none. */
   readonly captured: string;
+  /** The texts of the further parameters, likewise. */
+  readonly further: readonly string[];
 }
 
 /**
@@ -52,7 +51,7 @@ export function openRouter<Route>(
       if (match === null) continue;
       const route = byMethod.get(method === 'HEAD' ? 'GET' : method);
       if (route === undefined) throw methodNotAllowed(method, path, [...byMethod.keys()]);
-      return { route, captured: match[1] ?? '' };
+      return { route, captured: match[1] ?? '', further: match.slice(2) };
     }
     throw new KommanderError(`there is no such path: ${path.slice(0, 200)}`, {
       code: 'ROUTE_NOT_FOUND',
@@ -63,7 +62,7 @@ export function openRouter<Route>(
 
 function patternOf(path: string, parameters: Readonly<Record<string, string>>): RegExp {
   const pattern = path.replace(
-    /\{(\w+)\}/,
+    /\{(\w+)\}/g,
     (_, name: string) => `(${must(parameters[name], 'every parameter has a pattern')})`,
   );
   return new RegExp(`^${pattern}$`);

@@ -28,9 +28,9 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
+import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
-import { writeCertificates } from '../../server/certificates/certificates.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { fingerprintOf } from './certificate-owner.ts';

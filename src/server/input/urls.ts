@@ -1,7 +1,7 @@
 // Reads URLs of the HTTP API that operators write.
 
 import type { KommanderError } from '../../base/errors.ts';
-import { usageError } from './usage-error.ts';
+import { usageError } from '../../base/usage-error.ts';
 
 /** Where `kommander serve` listens by default. */
 export const defaultUrl = 'http://127.0.0.1:7101';

@@ -1,7 +1,7 @@
 // Environment variables as a source of options: finds unknown ones, and removes the quotes and
 // blanks that files of variables leave in the values.
 
-import { usageError } from './usage-error.ts';
+import { usageError } from '../../base/usage-error.ts';
 
 /**
  * The variables of commands that ask a cluster. `serve` accepts and ignores them, so that one

@@ -4,12 +4,12 @@
 import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
 import type { Discovery, Endpoint, NodeId } from '../../index.ts';
-import { usageError } from '../input/usage-error.ts';
-import { readWrittenBytes } from '../input/written-file.ts';
+import { readWrittenBytes } from '../../net/index.ts';
 import { registrySchemes } from './registry.ts';
 
 /** First members as `--members` names them. */

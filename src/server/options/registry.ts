@@ -3,12 +3,12 @@
 // KOMMANDER_DISCOVERY or the options file.
 
 import type { KommanderError } from '../../base/errors.ts';
+import { usageError } from '../../base/usage-error.ts';
 import { consulDiscovery } from '../../discovery/consul.ts';
 import { dnsDiscovery } from '../../discovery/dns.ts';
 import { etcdDiscovery } from '../../discovery/etcd.ts';
 import { redisDiscovery } from '../../discovery/redis.ts';
 import type { Discovery } from '../../index.ts';
-import { usageError } from '../input/usage-error.ts';
 
 /** @param secretOf reads a file with one secret */
 type MakeRegistry = (url: URL, secretOf: (path: string) => string) => Discovery;

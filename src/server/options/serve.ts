@@ -11,7 +11,10 @@ import type { KommanderError } from '../../base/errors.ts';
 import { servedRows as node } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
+import { sessionMsMin } from '../../http/idempotency.ts';
 import type { Endpoint } from '../../index.ts';
+import { checkDirectory, readWrittenText } from '../../net/index.ts';
 import {
   hostOptionsAt,
   ownPosition,
@@ -19,11 +22,8 @@ import {
   positionsOf,
   shiftedEndpoint,
 } from '../../processes/index.ts';
-import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { nameAmong } from '../input/spellings.ts';
-import { usageError } from '../input/usage-error.ts';
 import { checkVariables, clientVariables, plainText } from '../input/variables.ts';
-import { checkDirectory, readWrittenText } from '../input/written-file.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
 import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './cluster.ts';

@@ -6,7 +6,7 @@ import * as v from 'valibot';
 import { must } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
-import { usageError } from '../input/usage-error.ts';
+import { usageError } from '../../base/usage-error.ts';
 
 /** What the value of an option may be; `values.ts` has the kinds. */
 export interface OptionValue<Output> {

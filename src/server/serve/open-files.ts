@@ -3,7 +3,7 @@
 // that cannot open a file of its log stops.
 
 import { readFileSync } from 'node:fs';
-import { defaultHttpLimits } from '../http/limits.ts';
+import { defaultHttpLimits } from '../../http/limits.ts';
 
 /** Reserved for the log store, snapshots and Node.js itself. */
 const reserved = 72;

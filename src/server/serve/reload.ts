@@ -5,7 +5,7 @@
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { isKommanderError } from '../../base/errors.ts';
-import { readWrittenText } from '../input/written-file.ts';
+import { readWrittenText } from '../../net/index.ts';
 import {
   type OptionSources,
   readServeOptions,

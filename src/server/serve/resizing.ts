@@ -13,9 +13,8 @@ import {
   type PartitionInfo,
   type PartitionMapInfo,
 } from '../../index.ts';
-import { keyMapOf } from '../store/key-partitions.ts';
-import type { KeyValueMachine } from '../store/machine.ts';
-import { surveySizes } from '../store/partition-survey.ts';
+import { keyMapOf, surveySizes } from '../keys/store/key-partitions.ts';
+import type { KeyValueMachine } from '../keys/store/machine.ts';
 import {
   excessesOf,
   isBusy,

@@ -5,8 +5,11 @@
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
+import { checkHttpListen } from '../../http/guard.ts';
+import { openTokens } from '../../http/tokens.ts';
 import type { Observer } from '../../index.ts';
-import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
+import { loadTlsContents, readWrittenText, type TlsFiles } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../../transport/grpc.ts';
 import {
@@ -16,11 +19,7 @@ import {
   type SecurityOptions,
 } from '../../transport/network.ts';
 import { restTransport } from '../../transport/rest.ts';
-import type { HttpApi, HttpApiOptions } from '../http/api.ts';
-import { checkHttpListen } from '../http/guard.ts';
-import { openTokens } from '../http/tokens.ts';
-import { usageError } from '../input/usage-error.ts';
-import { readWrittenText } from '../input/written-file.ts';
+import { flagNames, type ServerApi, type ServerApiOptions } from '../api.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import type { ServeOptionName, ServeOptions } from '../options/serve.ts';
 import { flagOf, variableOf } from '../options/table.ts';
@@ -71,7 +70,7 @@ export function nodeSecurityOf(options: ServeOptions): SecurityOptions | undefin
  */
 export function httpSecurityOf(
   options: ServeOptions,
-): Pick<HttpApiOptions, 'tokens' | 'tls' | 'insecure'> {
+): Pick<ServerApiOptions, 'tokens' | 'tls' | 'insecure'> {
   const { httpSecurity: mode, httpTokenFile: file, httpToken: token, insecure } = options;
   if (file !== undefined && token !== undefined) throw twice('httpTokenFile', 'httpToken');
   const tokens = file === undefined ? token && { token } : { file };
@@ -91,7 +90,7 @@ export async function checkSecurity(options: ServeOptions): Promise<readonly str
   const { nodeId, http, insecure } = options;
   await checkNodeSecurity(nodeSecurityOf(options), { nodeId, clock: systemClock });
   const { tokens, tls } = httpSecurityOf(options);
-  checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });
+  checkHttpListen({ listen: http, tokens, tls, insecure, optionNames: flagNames });
   const warnings: string[] = [];
   const observer: Observer = ({ fields }) => void warnings.push(String(fields.advice));
   if (tokens !== undefined) openTokens(tokens, { clock: systemClock, observer });
@@ -102,7 +101,7 @@ export async function checkSecurity(options: ServeOptions): Promise<readonly str
 /** Where a server is reached. */
 export interface ServerPorts {
   readonly transport: NetworkTransport;
-  readonly api: HttpApi;
+  readonly api: ServerApi;
 }
 
 /**

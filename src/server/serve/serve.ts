@@ -5,30 +5,28 @@
 import { write } from 'node:fs';
 import { must } from '../../base/assert.ts';
 import { ownGeneration } from '../../base/release.ts';
+import type { ServerStart } from '../../http/group.ts';
+import { openBehindPort } from '../../http/port.ts';
 import {
   type Endpoint,
   type KommanderNode,
   type NodeOptions,
   type Observer,
   openNode,
-  type Transport,
   type Wal,
 } from '../../index.ts';
 import { announceReady, inputEnd } from '../../processes/index.ts';
 import { recipeMachine } from '../../recipes/index.ts';
-import { serveRecipes } from '../../recipes/node/serving.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { isReachedByPeers } from '../../transport/network.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import { openHttpApi } from '../http/api.ts';
-import { followCatchUp, newCatchUp } from '../http/catch-up.ts';
-import type { KeyValueService, ServerStart } from '../http/service.ts';
-import { startSweeping } from '../leases/sweeping.ts';
+import { openServerApi } from '../api.ts';
+import { startSweeping } from '../keys/leases/sweeping.ts';
+import { surveySizes } from '../keys/store/key-partitions.ts';
+import { watchedMachines } from '../keys/watch/machines.ts';
+import { Watches } from '../keys/watch/watches.ts';
 import { clusterOptionsOf, usualPartitionCount } from '../options/cluster.ts';
 import type { OptionSources, ServeOptions, WalName } from '../options/serve.ts';
-import { watchedMachines } from '../watch/machines.ts';
-import { Watches } from '../watch/watches.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
@@ -36,8 +34,6 @@ import { startResizing } from './resizing.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 
-/** Milliseconds for pending requests to finish when the server closes. */
-const drainMsMax = 5_000;
 /** Milliseconds after which an orderly shutdown is abandoned. */
 const closeMsMax = 20_000;
 /** Milliseconds for an unfinished start to end when the server has to stop. */
@@ -76,11 +72,10 @@ interface Start extends ServerStart {
 }
 
 /**
- * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or
- * waits for its cluster passes liveness probes.
+ * Opens a node and its HTTP API.
  *
  * @param start is kept up to date
- * @throws what `openNode` and `openHttpApi` throw; nothing stays open then
+ * @throws what `openNode` and `openServerApi` throw; nothing stays open then
  */
 export async function openServer(
   options: ServeOptions,
@@ -89,7 +84,7 @@ export async function openServer(
 ): Promise<Server> {
   const shares = connectionShares(openFilesMax());
   const transport = openTransport(options, { inboundSessionsMax: shares.node });
-  const api = await openHttpApi({
+  const api = await openServerApi({
     listen: options.http,
     observer,
     origins: options.httpOrigins,
@@ -98,83 +93,58 @@ export async function openServer(
     ...httpSecurityOf(options),
   });
   start.ports = { transport, api };
-  try {
-    const logger = notingWaits(observer, start);
-    const { node, machines, log, removed } = await openService(options, transport, logger);
-    const watches = new Watches(node, systemClock, options.watchesMax);
-    const catchUp = newCatchUp(node);
-    const isFound = (): boolean => isReachedByPeers(transport);
-    followCatchUp({ node, transport: { isFound }, clock: systemClock }, catchUp).catch(
-      (error: unknown) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
-    );
-    const recipes = serveRecipes(node, systemClock);
-    api.attach({
-      node,
-      catchUp,
-      machines,
-      watches,
-      recipes,
-      log: log.wal,
-      sessionMs: options.sessionMs,
-    });
-    const closing = new AbortController();
-    const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
-    const limits = { ...options, partitionsMin };
-    startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
-    startSweeping({ node, machines, clock: systemClock, observer, signal: closing.signal });
-    const closeAll = async (): Promise<void> => {
-      closing.abort();
-      watches.close();
-      await Promise.all([recipes.close(), api.drain(drainMsMax)]);
-      await node.close();
-      await api.close();
-    };
-    let closed: Promise<void> | undefined;
-    const close = (): Promise<void> => (closed ??= closeAll());
-    return { node, http: api.endpoint, log, removed, close };
-  } catch (error) {
+  const log = await openWal(options, observer).catch(async (error: unknown) => {
     await api.close();
     throw error;
-  }
+  });
+  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
+  const removal = Promise.withResolvers<void>();
+  const { node, close: closeNode } = await openBehindPort({
+    api,
+    start,
+    open: openNode,
+    options: {
+      ...nodeOptionsOf(options),
+      wal: log.wal,
+      transport,
+      stateMachine,
+      machines: { recipes: recipeMachine },
+      listeners: { ...listeners, removed: () => removal.resolve() },
+      logger: observer,
+    },
+    givenFor: (opened) => ({
+      machines,
+      watches: new Watches(opened, systemClock, options.watchesMax),
+      keyCounts: {
+        of: (partitionId) => machines.get(partitionId)?.keyCount,
+        survey: (partitionIds, signal) => surveySizes(opened, partitionIds, signal),
+      },
+    }),
+  });
+  const closing = new AbortController();
+  const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
+  const limits = { ...options, partitionsMin };
+  startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
+  startSweeping({ node, machines, clock: systemClock, observer, signal: closing.signal });
+  const close = (): Promise<void> => {
+    closing.abort();
+    return closeNode();
+  };
+  return { node, http: api.endpoint, log, removed: removal.promise, close };
 }
 
 export function newStart({ nodeId }: ServeOptions): Start {
   return { nodeId, waitReason: undefined, isRefused: false };
 }
 
-/** Until `openNode` resolves, only the node's events tell what the node waits for. */
-function notingWaits(observer: Observer, start: ServerStart): Observer {
-  return (event) => {
-    const { name, fields } = event;
-    if (name === 'join-waits' || name === 'node-refused') start.isRefused = name !== 'join-waits';
-    if (name === 'join-waits') start.waitReason = String(fields.reason);
-    if (name === 'node-refused' && fields.error instanceof Error)
-      start.waitReason = fields.error.message;
-    observer(event);
-  };
-}
-
-async function openService(
-  options: ServeOptions,
-  transport: Transport,
-  logger: Observer,
-): Promise<Pick<Server, 'node' | 'log' | 'removed'> & Pick<KeyValueService, 'machines'>> {
-  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
-  const removal = Promise.withResolvers<void>();
-  const log = await openWal(options, logger);
-  const node = await openNode({
+function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transport'> {
+  return {
     ...clusterOptionsOf(options),
     ...givenOptionsOf(options),
     nodeId: options.nodeId,
     listen: options.listen,
     advertise: options.advertise,
-    wal: log.wal,
-    transport,
-    stateMachine,
-    machines: { recipes: recipeMachine },
     machinesOnDemand: true,
-    listeners: { ...listeners, removed: () => removal.resolve() },
-    logger,
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,
     checkpointBytes: options.checkpointBytes,
@@ -183,8 +153,7 @@ async function openService(
     holdGeneration: options.holdGeneration ?? ownGeneration,
     snapshotsFrom: options.snapshotsFrom,
     ...(options.wal === 'memory' ? {} : { data: directoryOf(options) }),
-  });
-  return { node, machines, log, removed: removal.promise };
+  };
 }
 
 function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {

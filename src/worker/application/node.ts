@@ -56,6 +56,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
       thread.call(name, given)) as unknown as ProxiedMethods[Name];
   const node: KommanderNode = {
     nodeId,
+    _readLog: (range) => thread.call('_readLog', [range]),
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),
     explain: proxied('explain'),

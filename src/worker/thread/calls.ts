@@ -95,6 +95,7 @@ function methodsOf(parts: Parts): Methods {
         node.entries(id, wantsMoves ? { ...options, onMove } : options),
       );
     },
+    _readLog: (range) => host.replicas.wal.read(range),
     awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
     backup: (sink, options) => sendAll(channel, sink, node.backup(options)),

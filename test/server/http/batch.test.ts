@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { batchLimits, type OutcomeLine } from '../../../src/client/protocol/batch.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
-import { type HttpApiOptions, openHttpApi } from '../../../src/server/http/api.ts';
+import { openServerApi, type ServerApiOptions } from '../../../src/server/api.ts';
 import { type FakeService, fakeError, fakeService } from '../fake-node.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError } from './support.ts';
@@ -29,9 +29,9 @@ async function outcomesOf(url: string, operations: readonly unknown[]): Promise<
 
 async function fakeServer(
   t: TestContext,
-  options: Partial<HttpApiOptions> = {},
+  options: Partial<ServerApiOptions> = {},
 ): Promise<{ url: string; service: FakeService }> {
-  const api = await openHttpApi({ listen: '127.0.0.1:0', ...options });
+  const api = await openServerApi({ listen: '127.0.0.1:0', ...options });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

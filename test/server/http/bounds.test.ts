@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { openHttpApi } from '../../../src/server/http/api.ts';
+import { openServerApi } from '../../../src/server/api.ts';
 import { assertError, openFixture, rawClient, until } from './support.ts';
 
 function put(url: string, body: string | Uint8Array<ArrayBuffer>): Promise<Response> {
@@ -222,7 +222,7 @@ test('a client that goes away in the middle of its body leaves nothing behind', 
 });
 
 test('before the node is restored everything but healthz is refused', async (t) => {
-  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  const api = await openServerApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const url = `http://${api.endpoint}`;
   assert.equal((await fetch(`${url}/healthz`)).status, 200);
@@ -268,7 +268,7 @@ test('a request that comes while the server closes is 503, and nothing was writt
 
 test('an address that is taken is a typed error that names it', async (t) => {
   const { api } = await openFixture(t);
-  await assert.rejects(openHttpApi({ listen: api.endpoint }), {
+  await assert.rejects(openServerApi({ listen: api.endpoint }), {
     code: 'TRANSPORT_FAILED',
     message: new RegExp(api.endpoint),
   });

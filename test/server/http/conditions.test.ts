@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { conditionalWritesMax } from '../../../src/server/http/keys/conditional-writes.ts';
-import { commandEntryType, encodeCommand } from '../../../src/server/store/command.ts';
+import { conditionalWritesMax } from '../../../src/server/keys/routes/conditional-writes.ts';
+import { commandEntryType, encodeCommand } from '../../../src/server/keys/store/command.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError, openFixture } from './support.ts';
 

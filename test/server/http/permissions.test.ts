@@ -7,7 +7,7 @@ import { type IncomingMessage, request } from 'node:http';
 import { hostname } from 'node:os';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import { type HttpApiOptions, openHttpApi } from '../../../src/server/http/api.ts';
+import { openServerApi, type ServerApiOptions } from '../../../src/server/api.ts';
 import { openServer } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
 import { fakeService } from '../fake-node.ts';
@@ -17,8 +17,8 @@ import type { ErrorJson } from './support.ts';
 const transfer = 'POST /v1/partitions/1/transfer';
 const origin = 'https://other.example';
 
-async function open(t: TestContext, options: Partial<HttpApiOptions> = {}) {
-  const api = await openHttpApi({ listen: '127.0.0.1:0', ...options });
+async function open(t: TestContext, options: Partial<ServerApiOptions> = {}) {
+  const api = await openServerApi({ listen: '127.0.0.1:0', ...options });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

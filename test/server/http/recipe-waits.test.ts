@@ -5,17 +5,17 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createClient } from '../../../src/client/with-recipes.ts';
+import { runBatch } from '../../../src/http/batch.ts';
+import { fullCaller } from '../../../src/http/caller.ts';
+import type { HttpContext } from '../../../src/http/group.ts';
 import { openNode, systemClock } from '../../../src/index.ts';
 import { send } from '../../../src/recipes/calls/context.ts';
+import { callAlone } from '../../../src/recipes/http/calls.ts';
+import { acquireLock } from '../../../src/recipes/http/leases.ts';
+import type { RecipeRequest, RecipeService } from '../../../src/recipes/http/request.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
 import { release } from '../../../src/recipes/leases/table.ts';
 import { serveRecipes } from '../../../src/recipes/node/serving.ts';
-import { fullCaller } from '../../../src/server/http/caller.ts';
-import { runBatch } from '../../../src/server/http/keys/batch.ts';
-import { callAlone } from '../../../src/server/http/recipes/calls.ts';
-import { acquireLock } from '../../../src/server/http/recipes/leases.ts';
-import type { RecipeRequest } from '../../../src/server/http/recipes/request.ts';
-import type { HttpContext, KeyValueService } from '../../../src/server/http/service.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 
@@ -83,7 +83,12 @@ async function openStage(t: TestContext) {
     }),
   );
   const recipes = serveRecipes(node, systemClock);
-  const service = { node, recipes, sessionMs: 300_000 } as object as KeyValueService;
+  const service = {
+    node,
+    recipes,
+    sessionMs: 300_000,
+    waits: new Map(),
+  } as object as RecipeService;
   const close = () => finish(recipes.close().then(() => node.close()));
   return { service, pass, finish, [Symbol.asyncDispose]: close };
 }
@@ -119,7 +124,7 @@ function contextOf({ body, signal }: RequestInit): HttpContext {
 
 /** As `POST /v1/locks/lock/acquire`. */
 function acquire(
-  service: KeyValueService,
+  service: RecipeService,
   parameters: RecipeRequest['parameters'],
   once: RecipeRequest['once'] = {},
 ) {
@@ -128,7 +133,7 @@ function acquire(
   return acquireLock(request, 'owner');
 }
 
-async function answerOf(service: KeyValueService, url: string, init: RequestInit) {
+async function answerOf(service: RecipeService, url: string, init: RequestInit) {
   const route = url.endsWith('/v1/kv') ? runBatch : callAlone;
   const answer = await route(service, contextOf(init));
   return new Response(

@@ -3,9 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import type { HttpLimits } from '../../../src/http/limits.ts';
 import type { ObservedEvent } from '../../../src/ports/observer.ts';
-import { type HttpApi, openHttpApi } from '../../../src/server/http/api.ts';
-import type { HttpLimits } from '../../../src/server/http/limits.ts';
+import { openServerApi, type ServerApi } from '../../../src/server/api.ts';
 import { type FakeService, fakeService } from '../fake-node.ts';
 import { assertError, rawClient } from './support.ts';
 
@@ -13,7 +13,7 @@ const token = 'a-token-of-the-test';
 
 interface Fixture {
   readonly url: string;
-  readonly api: HttpApi;
+  readonly api: ServerApi;
   readonly service: FakeService;
   readonly events: ObservedEvent[];
 }
@@ -22,7 +22,7 @@ async function openGuarded(t: TestContext, limits: Partial<HttpLimits> = {}): Pr
   const events: ObservedEvent[] = [];
   const observer = (event: ObservedEvent): void => void events.push(event);
   const options = { listen: '127.0.0.1:0', observer, limits, tokens: { token } };
-  const api = await openHttpApi(options);
+  const api = await openServerApi(options);
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);
@@ -102,13 +102,13 @@ test('a stranger that asks first is not told to go on', async (t) => {
 
 test('an API that other machines reach and that asks nobody who he is does not open', async (t) => {
   for (const listen of ['0.0.0.0:0', '[::]:0', '10.1.2.3:0', 'kommander.example:0']) {
-    await assert.rejects(openHttpApi({ listen }), {
+    await assert.rejects(openServerApi({ listen }), {
       code: 'INVALID_OPTION',
       message: /--http-token-file FILE .*--http-security mtls.*127\.0\.0\.1.*--insecure/,
     });
   }
   for (const options of [{ insecure: true }, { tokens: { token } }]) {
-    const api = await openHttpApi({ listen: '0.0.0.0:0', ...options });
+    const api = await openServerApi({ listen: '0.0.0.0:0', ...options });
     t.after(() => api.close());
   }
 });

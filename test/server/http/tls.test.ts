@@ -10,16 +10,16 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
-import { writeCertificates } from '../../../src/server/certificates/certificates.ts';
-import { type HttpApi, openHttpApi } from '../../../src/server/http/api.ts';
-import type { HttpTlsOptions } from '../../../src/server/http/tls.ts';
+import { writeCertificates } from '../../../src/cli/certificates/certificates.ts';
 import {
   bytesOf,
   type Credentials,
   credentialsOf,
   send,
-} from '../../../src/server/remote/http-client.ts';
+} from '../../../src/cli/remote/http-client.ts';
+import type { HttpTlsOptions } from '../../../src/http/tls.ts';
+import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
+import { openServerApi, type ServerApi } from '../../../src/server/api.ts';
 import { writeSelfSigned } from '../../support/certificates.ts';
 import { freePorts } from '../../support/ports.ts';
 import { fakeService } from '../fake-node.ts';
@@ -44,9 +44,9 @@ async function openTls(
   t: TestContext,
   tls: HttpTlsOptions,
   token?: string,
-): Promise<{ readonly api: HttpApi; readonly url: string }> {
+): Promise<{ readonly api: ServerApi; readonly url: string }> {
   const tokens = token === undefined ? undefined : { token };
-  const api = await openHttpApi({ listen: '127.0.0.1:0', tls, tokens });
+  const api = await openServerApi({ listen: '127.0.0.1:0', tls, tokens });
   t.after(() => api.close());
   api.attach(fakeService());
   return { api, url: `https://${api.endpoint}` };
@@ -112,7 +112,11 @@ test('who says nothing instead of a greeting of TLS has no more time than for he
   timeout: 9_000,
 }, async (t) => {
   const tls = { mode: 'tls', files: filesIn(await certificates(t)) } as const;
-  const api = await openHttpApi({ listen: '127.0.0.1:0', tls, limits: { headersTimeoutMs: 100 } });
+  const api = await openServerApi({
+    listen: '127.0.0.1:0',
+    tls,
+    limits: { headersTimeoutMs: 100 },
+  });
   t.after(() => api.close());
   const { closed } = await rawClient(t, api.endpoint);
   await closed;
@@ -121,7 +125,7 @@ test('who says nothing instead of a greeting of TLS has no more time than for he
 test('a connection over TLS on which no request was begun is closed without an answer', async (t) => {
   const tls = { mode: 'tls', files: filesIn(await certificates(t)) } as const;
   const limits = { headersTimeoutMs: 1_500, requestTimeoutMs: 1_600 };
-  const api = await openHttpApi({ listen: '127.0.0.1:0', tls, limits });
+  const api = await openServerApi({ listen: '127.0.0.1:0', tls, limits });
   t.after(() => api.close());
   const { hostname: host, port } = new URL(`https://${api.endpoint}`);
   const socket = connect({ host, port: Number(port), rejectUnauthorized: false });
@@ -214,7 +218,7 @@ test('a node whose both doors ask for certificates is asked by commands that hav
 });
 
 test('a client that speaks TLS to a server that does not is told so (slow)', async (t) => {
-  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  const api = await openServerApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   await assert.rejects(ask(`https://${api.endpoint}/healthz`, {}), {
     code: 'TRANSPORT_FAILED',

@@ -11,23 +11,24 @@ import {
   type Observer,
   timestampWallMs,
 } from '../../../src/index.ts';
-import { queryKey, writeKey } from '../../../src/server/http/keys/calls.ts';
-import { writeExtended } from '../../../src/server/http/keys/extended-writes.ts';
-import { readLease } from '../../../src/server/leases/calls.ts';
-import { startSweeping } from '../../../src/server/leases/sweeping.ts';
+import { readLease } from '../../../src/server/keys/leases/calls.ts';
+import { startSweeping } from '../../../src/server/keys/leases/sweeping.ts';
+import { queryKey, writeKey } from '../../../src/server/keys/routes/calls.ts';
+import { writeExtended } from '../../../src/server/keys/routes/extended-writes.ts';
 import {
   commandEntryType,
   decodeCommand,
   type Lifetime,
-} from '../../../src/server/store/command.ts';
+} from '../../../src/server/keys/store/command.ts';
 import {
   decodeExtended,
   type ExtendedCommand,
   isExtended,
   type LeaseCommand,
-} from '../../../src/server/store/extended-command.ts';
-import { KeyValueMachine, type LeaseResult } from '../../../src/server/store/machine.ts';
+} from '../../../src/server/keys/store/extended-command.ts';
+import { KeyValueMachine, type LeaseResult } from '../../../src/server/keys/store/machine.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { writerOf } from '../../support/key-writer.ts';
 import {
   type Model,
   type ModelClient,
@@ -147,12 +148,12 @@ async function act(seen: Seen, client: ModelClient<WatchedMachine>): Promise<voi
   const kinds = ['ttl', 'ttl', 'lease', 'lease', 'renew', 'renew', 'grant', 'other'] as const;
   const kind = oneOf(random, kinds);
   const write = (command: LeaseCommand) =>
-    client.call(({ node }) => writeExtended(node, command.lease, command, {}));
+    client.call(({ node }) => writeExtended(writerOf(node), command.lease, command, {}));
   const put = (lifetime?: Lifetime) => {
     const value = utf8Bytes(JSON.stringify({ serial, lifetime }));
     const key = run.key(random.below(keyCount));
     const command = { operation: 'put', key, value, ifIndex: undefined, lifetime } as const;
-    return client.call(({ node }) => writeKey(node, command, {}));
+    return client.call(({ node }) => writeKey(writerOf(node), command, {}));
   };
   if (kind === 'ttl') await put({ kind, ttlMs: oneOf(random, [1, 30, 300, ttlMsMax]) });
   else if (kind === 'grant' || lease === undefined) {

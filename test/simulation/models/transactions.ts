@@ -7,15 +7,15 @@ import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
-import { commitTransaction } from '../../../src/server/http/keys/transacting.ts';
-import { listEntries } from '../../../src/server/store/entry-listing.ts';
+import { commitTransaction } from '../../../src/server/keys/routes/transacting.ts';
+import { listEntries } from '../../../src/server/keys/store/entry-listing.ts';
 import {
   decodeExtended,
   keysOf,
   type Transaction,
-} from '../../../src/server/store/extended-command.ts';
-import { KeyValueMachine } from '../../../src/server/store/machine.ts';
-import type { TransactionResult } from '../../../src/server/store/transaction.ts';
+} from '../../../src/server/keys/store/extended-command.ts';
+import { KeyValueMachine } from '../../../src/server/keys/store/machine.ts';
+import type { TransactionResult } from '../../../src/server/keys/store/transaction.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 

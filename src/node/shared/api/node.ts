@@ -9,7 +9,7 @@ import type {
   ProposalInput,
 } from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
-import type { PartitionId, WalStats } from '../../../ports/wal.ts';
+import type { PartitionId, Wal, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
 import type { TypedMachine } from '../../../typed/machine.ts';
 import type { BalanceMethods } from './balance.ts';
@@ -27,6 +27,7 @@ import type { ComparisonMethods } from './comparison.ts';
 import type { DiagnosisMethods } from './diagnosis.ts';
 import type { EventMethods } from './events.ts';
 import type { FeedMethods, KeyMove } from './feed.ts';
+import type { NodeHttp } from './http.ts';
 import type { PartitionMethods } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
 import type { MetricMethods } from './metrics.ts';
@@ -266,6 +267,10 @@ export interface KommanderNode
     TimeMethods,
     TicketMethods {
   readonly nodeId: NodeId;
+  /** The node's port, if it was opened with the option `http`. */
+  readonly http?: NodeHttp;
+  /** For the port, which serves stored entries to the repair of another node. @internal */
+  readonly _readLog?: Wal['read'];
 
   /**
    * Replicates entries that take effect only when their ticket is committed.

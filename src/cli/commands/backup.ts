@@ -1,0 +1,165 @@
+// `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the
+// data directories of the first members of a new cluster from it. The work on files is done in
+// src/offline/backup.
+
+import { mkdir } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { must } from '../../base/assert.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
+import { checkDirectory } from '../../net/index.ts';
+import { memberItems, withoutPassword } from '../../server/options/discovery.ts';
+import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
+import { addClusterCommand, addCommand, addOptions } from '../command.ts';
+import type { HttpReply } from '../remote/http-client.ts';
+import { askedUrl, request } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { show } from '../terminal/output.ts';
+import { type Progress, withProgress } from '../terminal/progress.ts';
+
+interface BackupFlags {
+  readonly out: string;
+}
+
+interface RestoreFlags extends Readonly<Record<string, string | undefined>> {
+  readonly from: string;
+}
+
+export function addBackupCommands(program: Command): void {
+  addClusterCommand(program, {
+    name: 'backup',
+    summary: 'copy a running cluster to a new directory',
+    description: 'Copy all partitions of a running cluster to a new directory.',
+    examples: {
+      'Copy the cluster of a profile': 'kommander backup --profile prod --out ./backups/monday',
+    },
+  })
+    .requiredOption('--out <DIR>', 'directory to create; it must not exist yet')
+    .action(runBackup);
+
+  const restore = addCommand(program, {
+    name: 'restore',
+    summary: 'prepare a node of a new cluster from a backup',
+    description:
+      'Fills the empty data directory of one first member of a new cluster from a backup. Do it for every first ' +
+      'member, with the same backup and the same members, then start them with `kommander serve`. The new cluster ' +
+      'has an id of its own: nodes of the old one cannot join it.',
+    examples: {
+      'Prepare node a; then do the same for b and c':
+        'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +
+        '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
+    },
+  })
+    .requiredOption('--from <DIR>', 'what `kommander backup` wrote')
+    .option(
+      '--attempt <N>',
+      'raise it on all members to restore the same backup again (default: 1)',
+    );
+  const { nodeId, members, discovery, data, wal } = serveOptionTable;
+  addOptions(restore, { nodeId, members: { ...members, isRequired: true }, discovery, data, wal });
+  restore.action(runRestore);
+}
+
+async function runBackup({ out }: BackupFlags, command: Command): Promise<void> {
+  const target = targetOf(command);
+  checkDirectory(out, 'out');
+  // A large copy takes long, and an interrupted one must leave nothing behind.
+  const interrupted = new AbortController();
+  const interrupt = (): void => interrupted.abort();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, interrupt);
+  const { signal } = interrupted;
+  try {
+    const { formatTimestamp, saveBackup } = await import('../../index.ts');
+    const manifest = await withProgress(command, 'backing up', async (progress) => {
+      const reply = await request(target, '/v1/backup', { method: 'POST', signal });
+      return await saveBackup(received(reply, askedUrl(target), progress), out);
+    });
+    const { nodeId: node, clusterId, partitions } = manifest;
+    const bytes = partitions.reduce((sum, partition) => sum + partition.byteLength, 0);
+    const time = formatTimestamp(manifest.timestamp);
+    show(
+      command,
+      { directory: out, node, clusterId, partitionCount: partitions.length, bytes, time },
+      () =>
+        `backup of node ${node}, cluster ${clusterId}, in ${out}\n` +
+        `${partitions.length} partitions, ${bytes} bytes, everything acknowledged by ${time}\n`,
+    );
+  } finally {
+    // An answer that is not read to its end would keep this process and the node's copy alive until
+    // the node disconnects.
+    interrupt();
+  }
+}
+
+async function* received(
+  reply: HttpReply,
+  url: string,
+  progress: Progress,
+): AsyncGenerator<Uint8Array, undefined> {
+  let bytes = 0;
+  try {
+    for await (const piece of reply.body) {
+      bytes += piece.byteLength;
+      progress(`${(bytes / 1_048_576).toFixed(1)} MiB received`);
+      yield piece;
+    }
+  } catch (error) {
+    throw new KommanderError(
+      `the connection to ${url} was lost before the backup was complete; try again`,
+      {
+        code: 'TRANSPORT_FAILED',
+        cause: error,
+      },
+    );
+  }
+}
+
+async function runRestore(
+  { from, attempt = '1', ...flags }: RestoreFlags,
+  command: Command,
+): Promise<void> {
+  const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
+  const { nodeId, discovery, data } = options;
+  const members = must(options.members, 'the options were read with needsMembers');
+  if (data !== undefined) await checkEmpty(data);
+  const { openWal } = await import('../../server/serve/serve.ts');
+  const { name, wal } = await openWal(options, () => {});
+  const { restoreBackup } = await import('../../index.ts');
+  const { clusterId, partitions } = await withProgress(command, 'restoring', (progress) =>
+    restoreBackup({
+      directory: from,
+      wal,
+      nodeId,
+      members,
+      attempt: Number(attempt),
+      onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
+    }),
+  );
+  const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
+  show(
+    command,
+    { node: nodeId, clusterId, data, wal: name, partitions, members },
+    () =>
+      `restored node ${nodeId} of cluster ${clusterId}; when every member is, start it with its --security and\n` +
+      `  kommander serve --node-id ${nodeId} --data ${data} --wal ${name} --partitions ${partitions} --members ${memberItems(members).join()}${found}\n`,
+  );
+}
+
+async function checkEmpty(path: string): Promise<void> {
+  const bad = (problem: string): KommanderError =>
+    usageError(`--data: ${path} ${problem}; restore into a new directory`, {
+      option: 'data',
+      value: path,
+    });
+  const { dataNamesIn } = await import('../../offline/index.ts');
+  let names: readonly string[];
+  try {
+    await mkdir(resolve(path), { recursive: true, mode: 0o700 });
+    names = await dataNamesIn(path);
+  } catch (error) {
+    throw bad(`cannot be used (${messageOf(error)})`);
+  }
+  if (names.length > 0) throw bad(`is not empty (${names[0]})`);
+}

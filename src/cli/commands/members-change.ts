@@ -1,0 +1,303 @@
+// Plans a change of the members, shows it and carries it out, through the HTTP API. The node
+// decides which steps are safe. A change that takes long is continued by further requests, so that
+// no connection has to last.
+
+import type { Command } from 'commander';
+import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import { twoVotersIn } from '../../base/wording.ts';
+import type { MembersJson, StepsJson } from '../../http/operators/json/members.ts';
+import type { MemberRole, WantedRole } from '../../index.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { callRoute, jsonOf } from '../remote/requests.ts';
+import type { Target } from '../remote/target.ts';
+import { waitUntil } from '../remote/waiting.ts';
+import { isJson, note, print, show } from '../terminal/output.ts';
+import { type Progress, withPolling } from '../terminal/progress.ts';
+import { stepsTable } from '../text/members.ts';
+
+/**
+ * Milliseconds that a node works on a change for one request, less than the time-out of requests.
+ * The next request continues the change.
+ */
+const requestMs = 15_000;
+/** The first request is shorter, so that the user soon hears what a change waits for. */
+const firstRequestMs = 3_000;
+/** Milliseconds for a node that was just admitted to connect. */
+const connectMsMax = 2_000;
+const pollMs = 100;
+
+export type Roles = Readonly<Record<string, WantedRole>>;
+type PartitionJson = StepsJson['partitions'][number];
+
+/** One run of a command. */
+export interface Change {
+  readonly command: Command;
+  readonly progress: Progress;
+  readonly target: Target;
+  /** Undefined means all partitions. */
+  readonly partitions: readonly number[] | undefined;
+  readonly isPlan: boolean;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+}
+
+/** The body of `POST /v1/members`. */
+interface MembersRequest {
+  readonly members: Roles;
+  readonly partitions: readonly number[] | undefined;
+}
+
+/**
+ * Gives nodes their roles. With `removesOthers`, the present members that are not named are
+ * removed. Nodes that join later stay.
+ */
+export async function setRoles(
+  change: Change,
+  named: Roles,
+  removesOthers: boolean,
+): Promise<void> {
+  const roster = await rosterFor(change, named);
+  const others = removesOthers ? roster.map(({ node }) => [node, 'removed'] as const) : [];
+  const members = { ...Object.fromEntries(others), ...named };
+  await fulfil(change, roster, { requests: [{ members, partitions: change.partitions }] });
+}
+
+/** Gives a node the role `to` wherever it has the role `from`. */
+export async function switchRole(
+  change: Change,
+  node: string,
+  { from, to }: { readonly from: MemberRole; readonly to: MemberRole },
+): Promise<void> {
+  const roster = await rosterFor(change, { [node]: to });
+  const present = await presentMembers(change);
+  const partitions = present.flatMap((each) =>
+    roleIn(each, [node]) === from ? each.partition : [],
+  );
+  if (partitions.length === 0)
+    showUnchanged(change, `there is no partition where ${node} is a ${from}`);
+  else await fulfil(change, roster, { requests: [{ members: { [node]: to }, partitions }] });
+}
+
+/** Takes a node out of the cluster, or only out of the partitions of the change. */
+export async function removeNode(change: Change, node: string): Promise<void> {
+  const { partitions } = change;
+  const roster = await rosterFor(change, { [node]: 'removed' });
+  const members: Roles = { [node]: partitions === undefined ? 'removed' : 'none' };
+  if (roster.every((each) => each.node !== node)) showUnchanged(change, noMemberText(roster, node));
+  else await fulfil(change, roster, { requests: [{ members, partitions }] });
+}
+
+/**
+ * In each partition, `next` gets the higher of the two nodes' roles. No step changes which role is
+ * the higher, so the command can be repeated.
+ */
+export async function replaceNode(
+  change: Change,
+  { old, next }: { readonly old: string; readonly next: string },
+): Promise<void> {
+  const roster = await rosterFor(change, { [old]: 'removed', [next]: 'voter' });
+  const replaced = roster.find(({ node }) => node === old);
+  if (replaced === undefined) return showUnchanged(change, noMemberText(roster, old));
+  const isForGood = change.partitions === undefined;
+  const groups = Map.groupBy(await presentMembers(change), (each) => roleIn(each, [old, next]));
+  if (isForGood && groups.size === 1) {
+    const [role = 'none'] = groups.keys();
+    const members: Roles = { [old]: 'removed', [next]: role };
+    return await fulfil(change, roster, { requests: [{ members, partitions: undefined }] });
+  }
+  // A change of the old node's role would wait until that node has joined, which may never happen.
+  const leaves: Roles = isForGood && replaced.phase === 'joining' ? {} : { [old]: 'none' };
+  const requests = [...groups]
+    .map(([role, group]) => ({
+      members: { ...leaves, [next]: role },
+      partitions: group.map(({ partition }) => partition),
+    }))
+    .sort((a, b) => Number(a.partitions.includes(0)) - Number(b.partitions.includes(0)));
+  // If the removal is refused, that must happen before the first step.
+  if (isForGood)
+    await planOf(change, { members: { [old]: 'removed', [next]: 'voter' }, partitions: undefined });
+  await fulfil(change, roster, { requests, removedLast: isForGood ? [old] : [] });
+}
+
+type Roster = MembersJson['members'];
+
+/**
+ * The members, after the named nodes that stay have finished joining: until then their roles change
+ * by themselves.
+ *
+ * @throws UNKNOWN_NODE a node that stays is not a member
+ */
+async function rosterFor(change: Change, named: Roles): Promise<Roster> {
+  const staying = Object.entries(named).filter(([, role]) => role !== 'removed');
+  const wanted = { members: Object.fromEntries(staying), partitions: [] };
+  await planOf(change, wanted);
+  let roster = await readRoster(change);
+  const unknown = Object.keys(named).filter((id) => roster.every(({ node }) => node !== id));
+  if (unknown.length > 0) {
+    // The asked node may have an old roster. To plan a removal, it fetches the newest roster from
+    // the leader.
+    await planOf(change, removalOf(unknown));
+    roster = await readRoster(change);
+  }
+  for (const { node, phase, reachable } of roster) {
+    if (phase !== 'joining' || !Object.hasOwn(wanted.members, node)) continue;
+    const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
+    note(
+      change.command,
+      `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}`,
+    );
+    if (!change.isPlan) await carryOut(change, { members: { [node]: 'none' }, partitions: [] });
+  }
+  await awaitSpares(
+    change,
+    Object.keys(named).filter((node) => named[node] === 'voter'),
+  );
+  return roster;
+}
+
+/**
+ * A node that joins without a role is a member a moment before it is connected. Until it is
+ * connected, making it a voter could be refused.
+ */
+async function awaitSpares(change: Change, nodes: readonly string[]): Promise<void> {
+  const isAwaited = ({ node, reachable, voterOf, learnerOf }: Roster[number]): boolean =>
+    nodes.includes(node) && !reachable && voterOf.length + learnerOf.length === 0;
+  const waitMs = Math.min(connectMsMax, restMsOf(change) / 2);
+  await waitUntil(async () => !(await readRoster(change)).some(isAwaited), { waitMs, pollMs });
+}
+
+async function readRoster({ target }: Change): Promise<Roster> {
+  return (await jsonOf<MembersJson>(target, '/v1/members')).members;
+}
+
+function removalOf(nodes: readonly string[]): MembersRequest {
+  const members = Object.fromEntries(nodes.map((node) => [node, 'removed'] as const));
+  return { members, partitions: undefined };
+}
+
+function noMemberText(roster: Roster, node: string): string {
+  const members = roster.map((each) => each.node).join(', ');
+  return `${node} is not a member; the members are ${members}`;
+}
+
+function showUnchanged({ command }: Change, reason?: string): void {
+  show(
+    command,
+    { outcome: 'unchanged', steps: [], removed: [], kept: [], reason },
+    () => `nothing to change${reason === undefined ? '' : `: ${reason}`}\n`,
+  );
+}
+
+async function presentMembers(change: Change): Promise<readonly PartitionJson[]> {
+  return (await planOf(change, { members: {}, partitions: change.partitions })).partitions;
+}
+
+/** The highest role that one of the nodes has. */
+function roleIn({ voters, learners }: PartitionJson, nodes: readonly string[]): MemberRole {
+  if (nodes.some((node) => voters.includes(node))) return 'voter';
+  return nodes.some((node) => learners.includes(node)) ? 'learner' : 'none';
+}
+
+/** Shows the steps and, without `--plan`, makes them. */
+async function fulfil(
+  change: Change,
+  roster: Roster,
+  work: { readonly requests: readonly MembersRequest[]; readonly removedLast?: readonly string[] },
+): Promise<void> {
+  const { requests, removedLast = [] } = work;
+  const plans: StepsJson[] = [];
+  for (const wanted of requests) plans.push(await planOf(change, wanted));
+  const steps = plans.flatMap((plan) => plan.steps);
+  const removed = [...plans.flatMap((plan) => plan.removed), ...removedLast];
+  const kept = roster
+    .filter(({ node, phase }) => phase === 'leaving' && !removed.includes(node))
+    .filter(({ node }) => requests.some(({ members }) => Object.hasOwn(members, node)))
+    .map(({ node }) => node);
+  const text = [
+    ...kept.map((node) => `${node} stays in the cluster\n`),
+    steps.length === 0 ? '' : stepsTable(steps),
+    ...removed.map((node) => `${node} leaves the cluster for good\n`),
+  ].join('');
+  if (text === '') return showUnchanged(change);
+  const { command } = change;
+  warnOfTwoVoters(change, steps);
+  if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
+  if (!isJson(command)) print(text);
+  for (const wanted of requests)
+    await withPolling(carryOut(change, wanted), async (signal) => {
+      const restCount = await countSteps(change, requests, signal);
+      change.progress(`${Math.max(0, steps.length - restCount)} of ${steps.length} steps done`);
+    });
+  if (removedLast.length > 0) await carryOut(change, removalOf(removedLast));
+  show(command, { outcome: 'done', steps, removed, kept }, () => 'done\n');
+}
+
+function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): void {
+  // The last step of a partition counts.
+  const counts = new Map(steps.map(({ partition, voters }) => [partition, voters.length]));
+  const text = twoVotersIn([...counts].flatMap(([id, count]) => (count === 2 ? id : [])));
+  if (text !== undefined) note(command, `warning: after this change, ${text}`);
+}
+
+/** The number of steps that remain. */
+async function countSteps(
+  { target }: Change,
+  requests: readonly MembersRequest[],
+  signal: AbortSignal,
+): Promise<number> {
+  let count = 0;
+  for (const wanted of requests) {
+    const init = { body: { ...wanted, plan: true }, signal };
+    count += (await callRoute<StepsJson>({ ...target }, '/v1/members', init)).steps.length;
+  }
+  return count;
+}
+
+/** Repeats the request until the members are as wanted or the time is over. */
+async function carryOut(change: Change, wanted: MembersRequest): Promise<void> {
+  let late: unknown;
+  let told = '';
+  do {
+    const timeoutMs = Math.min(told === '' ? firstRequestMs : requestMs, restMsOf(change));
+    try {
+      await callRoute(change.target, '/v1/members', { body: { ...wanted, timeoutMs } });
+      return;
+    } catch (error) {
+      // The node that is asked has completed its own removal between two requests.
+      if (
+        isKommanderError(error, 'NODE_REMOVED') &&
+        wanted.members[error.details.nodeId] === 'removed'
+      )
+        return;
+      const isLate = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
+      if (!isLate && !isKommanderError(error, 'NO_LEADER')) throw interrupted(error);
+      // NO_LEADER says that nothing was changed, but an earlier request may have changed something.
+      // So an earlier error is kept.
+      if (isLate || late === undefined) late = error;
+      const reason = isLate ? error.details.reason : 'no leader answers';
+      const isNews = reason !== told && wanted.partitions?.length !== 0;
+      if (isNews && systemClock.monotonicMs() < change.deadlineMs)
+        note(change.command, `partition ${error.details.partitionId}: ${reason}`);
+      told = reason;
+    }
+  } while (systemClock.monotonicMs() < change.deadlineMs);
+  throw late;
+}
+
+function restMsOf({ deadlineMs }: Change): number {
+  return Math.max(1, Math.ceil(deadlineMs - systemClock.monotonicMs()));
+}
+
+/** Adds what to do when the node that was asked is gone. */
+function interrupted(error: unknown): unknown {
+  const codes: readonly string[] = ['OUTCOME_UNKNOWN', 'TRANSPORT_FAILED', 'SERVER_CLOSING'];
+  if (!isKommanderError(error) || !codes.includes(error.code)) return error;
+  return new FreeKommanderError(
+    'the node stopped answering during the change; what was done stays: run the same command again, with --url of a running node',
+    { code: 'OUTCOME_UNKNOWN', cause: error },
+  );
+}
+
+function planOf({ target }: Change, wanted: MembersRequest): Promise<StepsJson> {
+  return callRoute(target, '/v1/members', { body: { ...wanted, plan: true } });
+}

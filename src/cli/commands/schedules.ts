@@ -1,0 +1,87 @@
+// `kommander schedule`: shows the schedules that programs have set, and removes them.
+
+import type { Command } from 'commander';
+import type { Client, ScheduleStatus } from '../../client/with-recipes.ts';
+import { addClusterCommand, addCommand } from '../command.ts';
+import { clientOf } from '../remote/client.ts';
+import { targetOf } from '../remote/target.ts';
+import { show } from '../terminal/output.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
+
+export function addScheduleCommands(program: Command): void {
+  const schedule = addClusterCommand(program, {
+    name: 'schedule',
+    summary: 'list, show and remove schedules',
+    examples: { 'See the last and next runs': 'kommander schedule list' },
+  });
+
+  addCommand(schedule, {
+    name: 'list',
+    summary: 'print the schedules with their last and next runs',
+    examples: { 'Those of one application': 'kommander schedule list shop/' },
+  })
+    .argument('[PREFIX]')
+    .action(async (prefix: string | undefined, _: object, command: Command) => {
+      const schedules = await (await connect(command)).listSchedules({ prefix: prefix ?? '' });
+      show(command, { schedules }, () =>
+        schedules.length === 0 ? 'no schedules\n' : textOf([heads, ...schedules.map(cellsOf)]),
+      );
+    });
+
+  addCommand(schedule, {
+    name: 'show',
+    summary: 'print one schedule, with its runs and its last error',
+    examples: { 'See why it has failed': 'kommander schedule show report' },
+  })
+    .argument('<NAME>')
+    .action(async (name: string, _: object, command: Command) => {
+      const found = await (await connect(command)).scheduleStatus(name);
+      show(command, { schedule: found ?? null }, () => (found ? detailsOf(found) : unknown(name)));
+      if (!found) process.exitCode = 1;
+    });
+
+  addCommand(schedule, {
+    name: 'remove',
+    summary: 'end a schedule and its runs, until a program sets it again',
+    examples: { 'One that no program runs any more': 'kommander schedule remove report' },
+  })
+    .argument('<NAME>')
+    .action(async (name: string, _: object, command: Command) => {
+      const client = await connect(command);
+      const found = await client.removeSchedule(name);
+      show(command, { found }, () => (found ? '' : unknown(name)));
+      if (!found) process.exitCode = 1;
+    });
+}
+
+function connect(command: Command): Promise<Client> {
+  return clientOf(targetOf(command));
+}
+
+const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running'];
+
+function cellsOf({ name, cron, timeZone, last, nextMs, running }: ScheduleStatus): string[] {
+  const lastRun = last === undefined ? '-' : `${timeOf(last.startedMs)} ${last.outcome}`;
+  const nextRun = nextMs === undefined ? '-' : timeOf(nextMs);
+  return [name, cron, timeZone, lastRun, nextRun, `${running.length}`];
+}
+
+function detailsOf(status: ScheduleStatus): string {
+  const rows = cellsOf(status).map((cell, at) => [heads[at] ?? '', cell]);
+  for (const { startedMs, nodeId, attempt } of status.running)
+    rows.push(['', `since ${timeOf(startedMs)} on ${nodeId}, attempt ${attempt}`]);
+  if (status.last?.error !== undefined) rows.push(['last error', status.last.error]);
+  return textOf(rows);
+}
+
+function textOf(rows: readonly (readonly string[])[]): string {
+  return linesText(alignedLines(rows));
+}
+
+function timeOf(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+/, '');
+}
+
+function unknown(name: string): string {
+  return linesText([`no schedule has the name "${name}"`]);
+}

@@ -1,0 +1,107 @@
+// `kommander upgrade status`. During an upgrade, only some of the given nodes can answer it.
+
+import type { Command } from 'commander';
+import { must } from '../../base/assert.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { NodeJson, UpgradeJson } from '../../http/operators/json/upgrade.ts';
+import { duration } from '../../server/options/values.ts';
+import { valueIn } from '../arguments.ts';
+import { addClusterCommand, addCommand } from '../command.ts';
+import { askedUrl, jsonOf } from '../remote/requests.ts';
+import { type Target, targetOf } from '../remote/target.ts';
+import { waitUntil } from '../remote/waiting.ts';
+import { show } from '../terminal/output.ts';
+import { type Progress, withProgress } from '../terminal/progress.ts';
+import { restartText, upgradeText } from '../text/upgrade.ts';
+
+const pollMs = 500;
+
+export function addUpgradeCommand(program: Command): void {
+  const overview = { 'Show what holds the upgrade back': 'kommander upgrade status' };
+  const upgrade = addClusterCommand(program, {
+    name: 'upgrade',
+    summary: 'follow an upgrade from node to node',
+    examples: overview,
+  });
+  addCommand(upgrade, {
+    name: 'status',
+    summary: 'show releases, features, safe restarts and the way back',
+    examples: {
+      ...overview,
+      'Wait until node b may be stopped': 'kommander upgrade status --restart b --wait 300',
+    },
+  })
+    .option('--restart <NODE>', 'only say whether this node may be stopped; exit code 1 if not')
+    .option('--wait <SECONDS>', 'with --restart: ask again for this long')
+    .action(showStatus);
+}
+
+async function showStatus(
+  { restart: nodeId, wait }: { readonly restart?: string; readonly wait?: string },
+  command: Command,
+): Promise<void> {
+  const target = targetOf(command);
+  if (nodeId === undefined) {
+    if (wait !== undefined) throw invalidArgument('--wait', '--wait needs --restart NODE');
+    return show(command, await askUpgraded(target), upgradeText);
+  }
+  const waitMs = 1_000 * valueIn('--wait', wait ?? '0', duration('seconds', 0, 86_400));
+  const node = await withProgress(command, `checking ${nodeId}`, (progress) =>
+    awaitSafe(target, { nodeId, waitMs }, progress),
+  );
+  show(command, node, restartText);
+  if (!node.restart.isSafe) process.exitCode = 1;
+}
+
+/** @returns the last verdict */
+async function awaitSafe(
+  target: Target,
+  { nodeId, waitMs }: { readonly nodeId: string; readonly waitMs: number },
+  progress: Progress,
+): Promise<NodeJson> {
+  let last: NodeJson | KommanderError | undefined;
+  const isSafe = async (): Promise<boolean> => {
+    try {
+      last = nodeIn(await askUpgraded(target), nodeId);
+      if (last.restart.isSafe) return true;
+      progress(`${last.restart.reason}`);
+    } catch (error) {
+      // The only upgraded node may still be starting.
+      if (!isKommanderError(error) || !(error.retryable || error.code === 'TRANSPORT_FAILED'))
+        throw error;
+      last = error;
+      progress(error.message);
+    }
+    return false;
+  };
+  await waitUntil(isSafe, { waitMs, pollMs });
+  if (isKommanderError(last)) throw last;
+  return must(last, 'the node was asked once');
+}
+
+/** @throws UNKNOWN_NODE */
+function nodeIn({ nodes }: UpgradeJson, nodeId: string): NodeJson {
+  const found = nodes.find(({ node }) => node === nodeId);
+  if (found !== undefined) return found;
+  throw new KommanderError(
+    `"${nodeId}" is not a member; the members are ${nodes.map(({ node }) => node).join(', ')}`,
+    { code: 'UNKNOWN_NODE', details: { nodeId } },
+  );
+}
+
+/** @throws UPGRADE_NEEDED, and as `request` */
+async function askUpgraded(target: Target): Promise<UpgradeJson> {
+  for (let { urls } = target; urls.length > 0; ) {
+    const rest = { ...target, urls };
+    try {
+      return await jsonOf<UpgradeJson>(rest, '/v1/upgrade');
+    } catch (error) {
+      if (!isKommanderError(error, 'ROUTE_NOT_FOUND')) throw error;
+      urls = urls.filter((url) => url !== askedUrl(rest));
+    }
+  }
+  throw new KommanderError(
+    `only earlier versions answer at ${target.urls.join(', ')}: ask an upgraded node; the first may be upgraded when /readyz of all nodes is 200`,
+    { code: 'UPGRADE_NEEDED' },
+  );
+}

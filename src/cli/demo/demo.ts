@@ -1,0 +1,343 @@
+// `kommander demo`: a cluster of processes under load, whose leaders are killed or members changed
+// on request, and at the end the proof that nothing acknowledged was lost. This file has the order
+// of events; the parts are in the files next to it.
+
+import { randomInt } from 'node:crypto';
+import type { WriteStream } from 'node:tty';
+import { type Random, seededRandom } from '../../base/random.ts';
+import { messageOf } from '../../base/thrown.ts';
+import { createClient } from '../../client/with-recipes.ts';
+import { onEndSignals } from '../../server/serve/signals.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { pause, waitUntil } from '../remote/waiting.ts';
+import { Cluster, mustBecomeHealthy } from './cluster.ts';
+import { fill } from './filling.ts';
+import { findFreePorts, type NodePorts } from './free-ports.ts';
+import { growAndShrink, growingIds } from './growth.ts';
+import { type Load, startLoad } from './load.ts';
+import { loopbackMulticast } from './multicast-check.ts';
+import type { NodeProcess } from './node-process.ts';
+import { type NodeSecurity, openNodeSecurity } from './node-security.ts';
+import type { DemoOptions } from './options.ts';
+import {
+  explanation,
+  invitation,
+  type LiveFigures,
+  progressLine,
+  summaryOf,
+  summaryText,
+  tableLines,
+} from './report.ts';
+import { makeRunDirectory } from './run-directory.ts';
+import { type Pauses, splitAndSpread } from './splitting.ts';
+import { verify } from './verify.ts';
+
+const usualIds = ['a', 'b', 'c'] as const;
+/**
+ * Half of the default: on one machine there is no network to wait for, and a killed leader is
+ * missed sooner.
+ */
+const electionTicks = 10;
+const healthyMsMax = 60_000;
+/** Milliseconds that a killed node stays away. */
+const awayMs = 1_000;
+const tableMs = 500;
+const progressMs = 2_000;
+
+/** What the parts of a run share. */
+interface Run {
+  readonly options: DemoOptions;
+  readonly cluster: Cluster;
+  readonly security: NodeSecurity;
+  readonly random: Random;
+  readonly screen: Screen;
+  /** Fires when the load has to end: time is up, Ctrl-C, or a node exited by itself. */
+  readonly ending: AbortController;
+  readonly pauses: Pauses;
+  lastEvent: string;
+  /** Why the run has failed, whatever its figures are. */
+  failure: string | undefined;
+}
+
+/** Where progress is shown. */
+interface Screen {
+  say(text: string): void;
+  /** Says a line that stays above the figures. */
+  readonly sayAbove: (text: string) => void;
+  /** Shows the latest figures: as a table that is redrawn, or as a line. */
+  show(figures: LiveFigures): void;
+  readonly everyMs: number;
+}
+
+/**
+ * Runs the demo.
+ *
+ * @param note receives all text except the summary, if `json` is set
+ * @returns the exit code: 0 when nothing was lost and every node stayed up
+ * @throws KommanderError the cluster did not come up
+ */
+export async function runDemo(
+  options: DemoOptions,
+  entryFile: string,
+  note: (text: string) => void = linesTo(process.stderr),
+): Promise<number> {
+  const screen = options.json ? lineScreen(note) : textScreen();
+  const directory = makeRunDirectory(options.data, systemClock.wallMs());
+  const nodeIds: readonly string[] = options.grow || options.split ? growingIds : usualIds;
+  const ports = await findFreePorts(nodeIds.length);
+  const discovery = options.discovery === 'multicast' ? await loopbackMulticast() : 'static';
+  const security = await openNodeSecurity(options, { directory, nodeIds });
+  const cluster = new Cluster(
+    nodeIds.flatMap((nodeId, at) => {
+      const { wal, transport } = options;
+      const flags = [
+        ...meetingFlags(options, ports, at),
+        ...['--discovery', discovery, '--transport', transport],
+        ...(security.flags.get(nodeId) ?? []),
+      ];
+      const own = ports[at];
+      if (own === undefined) return [];
+      const where = { nodeId, ports: own, entryFile, directory };
+      return [{ ...where, wal, flags, onUnexpectedExit: nodeEnded }];
+    }),
+  );
+  const seed = randomInt(2 ** 32);
+  const ending = new AbortController();
+  const run: Run = {
+    options,
+    cluster,
+    security,
+    random: seededRandom(seed),
+    screen,
+    ending,
+    pauses: { split: [], merge: [], transfer: [], idle: [] },
+    lastEvent: '',
+    failure: undefined,
+  };
+
+  function nodeEnded(node: NodeProcess, reason: string): void {
+    run.failure = `node ${node.nodeId} ended by itself (${reason}); the end of ${node.logFile}:\n${node.logTail()}`;
+    ending.abort();
+  }
+
+  using _ = stopOnSignals(run);
+  screen.say(
+    `Starting ${options.grow ? 'one node' : 'three nodes'}; data and logs are in ${directory}`,
+  );
+  try {
+    await cluster.start(options.grow ? 1 : usualIds.length);
+    await mustBecomeHealthy(cluster, healthyMsMax, ending.signal);
+    return await runLoad(run, directory);
+  } catch (error) {
+    if (ending.signal.aborted && run.failure === undefined) return 1;
+    throw error;
+  } finally {
+    await cluster.stop();
+  }
+}
+
+/** How the node at position `at` comes to its cluster, as flags of `serve`. */
+function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: number): string[] {
+  const endpoints = ports.map(({ raft }) => `127.0.0.1:${raft}`);
+  const isStatic = options.discovery === 'static';
+  const partitions = ['--partitions', `${options.partitions}`];
+  // `--grow` and `--split` keep the default election timeout: a shorter one would hide part of a
+  // pause.
+  if (options.grow && at === 0) return ['--bootstrap-expect', '1', ...partitions];
+  if (options.grow || at >= usualIds.length)
+    return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
+  const members = usualIds.map((id, each) => (isStatic ? `${id}=${endpoints[each]}` : id));
+  if (options.split)
+    return ['--members', members.join(), '--partitions', '1', '--replication-factor', '3'];
+  return ['--members', members.join(), ...partitions, '--election-ticks', `${electionTicks}`];
+}
+
+async function runLoad(run: Run, directory: string): Promise<number> {
+  const { options, cluster, random, screen, ending } = run;
+  const [first, second] = cluster.nodes;
+  const isEndless = options.seconds === undefined && !options.grow && !options.split;
+  screen.say(`\n${explanation(options)}\n`);
+  if (isEndless && first !== undefined && second !== undefined)
+    screen.say(`${invitation(first.url, second.url)}\n`);
+  const client = createClient({ urls: cluster.nodes.map(({ url }) => url) });
+  const { clients: clientCount, partitions: partitionCount, seconds, thinkMs } = options;
+  if (options.fillMib !== undefined) screen.say(`Writing ${options.fillMib} MiB …`);
+  const filled = await fill(client, options.fillMib ?? 0, ending.signal);
+  const load = startLoad({ client, clientCount, partitionCount, thinkMs, random });
+  const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
+  const watching = watch(run, load);
+  const troubles = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((trouble) =>
+    trouble.catch((error: unknown) => {
+      run.failure ??= messageOf(error);
+      ending.abort();
+    }),
+  );
+  await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: ending.signal });
+  ending.abort();
+  const endedMs = performance.now() - load.startMs;
+  await Promise.all([load.stop(), watching, ...troubles]);
+
+  screen.say('Reading everything back …');
+  const isHealthy = await cluster.becomesHealthy(healthyMsMax);
+  if (!isHealthy) run.failure ??= `the cluster was not healthy ${healthyMsMax} ms after the load`;
+  const problems = await verify(cluster, [...load.ledgers, ...filled]);
+  const leaderChanges = cluster.leaders.changeCount;
+  const summary = {
+    ...summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length }),
+    ...(options.split && { pausesMs: run.pauses }),
+  };
+  // In other runs, nodes end, and failed writes are expected.
+  const failures = options.split ? load.failures : [];
+  const complain = options.json ? (text: string) => run.screen.say(text) : linesTo(process.stderr);
+  for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
+    complain(problem);
+  }
+  if (run.failure !== undefined) complain(run.failure);
+  const text = options.json
+    ? JSON.stringify(summary)
+    : `\n${summaryText(summary)}\n\nThe data of this run stays in ${directory} until the next run.`;
+  process.stdout.write(`${text}\n`);
+  return summary.lost === 0 && run.failure === undefined ? 0 : 1;
+}
+
+/**
+ * Kills a leading node every `killLeaderEvery` seconds and restarts it; the next one only when the
+ * cluster is healthy again.
+ */
+async function killLeaders(run: Run): Promise<void> {
+  const { options, cluster, random, ending } = run;
+  const { signal } = ending;
+  if (options.killLeaderEvery === undefined) return;
+  const everyMs = options.killLeaderEvery * 1_000;
+  let dueMs = performance.now() + everyMs;
+  for (;;) {
+    await pause(dueMs - performance.now(), signal);
+    if (signal.aborted) return;
+    const isHealthy = await cluster.becomesHealthy(healthyMsMax, signal);
+    const victim = isHealthy ? cluster.leadingNode((bound) => random.below(bound)) : undefined;
+    if (signal.aborted) return;
+    dueMs = performance.now() + everyMs;
+    if (victim === undefined) continue;
+    const led = cluster.leaders.ledBy(victim.nodeId).join(', ');
+    event(run, `killed ${victim.nodeId}, which led ${led}`);
+    await cluster.kill(victim);
+    await pause(awayMs, signal);
+    await victim.start();
+    event(run, `restarted ${victim.nodeId}`);
+  }
+}
+
+/**
+ * Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or when the change
+ * before is done.
+ */
+async function rotateSecrets(run: Run): Promise<void> {
+  const { options, security, ending } = run;
+  const { signal } = ending;
+  if (options.rotateSecretEvery === undefined) return;
+  const everyMs = options.rotateSecretEvery * 1_000;
+  for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
+    await pause(dueMs - performance.now(), signal);
+    if (signal.aborted) return;
+    await security.rotateSecret((text) => event(run, text), signal);
+  }
+}
+
+/** With `grow` or `split`: makes the changes, and ends the load after the last one. */
+async function changeCluster(run: Run, load: Load): Promise<void> {
+  const { options, cluster, screen, ending, pauses } = run;
+  if (!options.grow && !options.split) return;
+  const shared = { cluster, signal: ending.signal, say: screen.sayAbove };
+  if (options.grow) await growAndShrink({ ...shared, availability: load.availability });
+  else await splitAndSpread({ ...shared, load, pauses, partitionCount: options.partitions });
+  ending.abort();
+}
+
+/** Shows progress until the load ends. */
+async function watch(run: Run, load: Load): Promise<void> {
+  const { options, cluster, screen, ending } = run;
+  const { partitions, wal, clients, transport, security = 'no security' } = options;
+  const nodes = options.grow ? '1 → 5 → 3 nodes' : 'three nodes';
+  const size = options.split ? `3 → 5 nodes · 1 → ${partitions}` : `${nodes} · ${partitions}`;
+  const title = `${size} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
+  let lastMs = performance.now();
+  let lastCount = 0;
+  while (!ending.signal.aborted) {
+    await pause(screen.everyMs, ending.signal);
+    const nowMs = performance.now();
+    const rate = ((load.counts.acknowledged - lastCount) * 1_000) / (nowMs - lastMs);
+    const elapsedMs = nowMs - load.startMs;
+    screen.show({ cluster, load, title, elapsedMs, rate, lastEvent: run.lastEvent });
+    load.recentLatency.reset();
+    lastCount = load.counts.acknowledged;
+    lastMs = nowMs;
+  }
+}
+
+function event(run: Run, text: string): void {
+  run.lastEvent = text;
+  if (!process.stdout.isTTY || run.options.json) run.screen.say(text);
+}
+
+/**
+ * The first signal ends the load, and so does a closed terminal or output; the summary follows. A
+ * second signal ends everything at once. However this process ends, its nodes end too.
+ */
+function stopOnSignals(run: Run): Disposable {
+  const { cluster, ending, screen } = run;
+  const endUnseen = (): void => ending.abort();
+  const signals = onEndSignals(systemClock, {
+    end() {
+      screen.say('\nStopping. Press Ctrl-C again to stop at once.');
+      ending.abort();
+    },
+    endNow: () => process.exit(1),
+  });
+  function killAll(): void {
+    for (const node of cluster.nodes) node.killNow();
+  }
+  process.on('SIGHUP', endUnseen);
+  process.stdout.on('error', endUnseen);
+  process.on('exit', killAll);
+  return {
+    [Symbol.dispose]() {
+      signals[Symbol.dispose]();
+      process.off('SIGHUP', endUnseen);
+      process.stdout.off('error', endUnseen);
+      process.off('exit', killAll);
+    },
+  };
+}
+
+function linesTo(stream: NodeJS.WritableStream): (text: string) => void {
+  return (text) => void stream.write(`${text}\n`);
+}
+
+function textScreen(): Screen {
+  return process.stdout.isTTY ? tableScreen(process.stdout) : lineScreen(linesTo(process.stdout));
+}
+
+function lineScreen(say: (text: string) => void): Screen {
+  return { everyMs: progressMs, say, sayAbove: say, show: (figures) => say(progressLine(figures)) };
+}
+
+function tableScreen(stream: WriteStream): Screen {
+  let drawn: readonly string[] = [];
+  function draw(above: readonly string[], table: readonly string[]): void {
+    const up = drawn.length === 0 ? '' : `\u001b[${drawn.length}A`;
+    stream.write(`${up}${[...above, ...table].map((line) => `${line}\u001b[K\n`).join('')}`);
+    drawn = table;
+  }
+  return {
+    everyMs: tableMs,
+    say(text) {
+      drawn = [];
+      stream.write(`${text}\n`);
+    },
+    sayAbove: (text) => draw([text], drawn),
+    show(figures) {
+      const lines = tableLines(figures).map((line) => line.slice(0, stream.columns - 1));
+      draw([], lines);
+    },
+  };
+}

@@ -1,0 +1,122 @@
+// Judges whether the cluster that peers describe would take a node with these options and this
+// directory.
+
+import { listed, twoVotersAdvice, twoVotersText } from '../../base/wording.ts';
+import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
+import { clusterOptionsOf } from '../../server/options/cluster.ts';
+import { memberItems } from '../../server/options/discovery.ts';
+import type { ServeOptions } from '../../server/options/serve.ts';
+import { idsOf } from '../../server/options/values.ts';
+import { type Check, failed, ok, unchecked, warning } from './check.ts';
+
+/** @param isNew whether the node has no data yet */
+export function judgeCluster(
+  options: ServeOptions,
+  answers: readonly Heard[],
+  isNew: boolean,
+): Check {
+  const members = answers.filter((answer) => answer.kind === 'member');
+  const [newest] = members.sort((a, b) => b.roster.version - a.roster.version);
+  const other = members.find(({ genesis }) => genesis.recordHash !== newest?.genesis.recordHash);
+  if (other !== undefined) {
+    const found = `${newest?.nodeId} and ${other.nodeId} belong to different clusters`;
+    return failed(
+      'cluster',
+      found,
+      'Check the addresses, and compare --members and --partitions of the two.',
+    );
+  }
+  const answer = newest ?? answers[0];
+  if (answer === undefined) return unchecked('cluster', 'no other node described it');
+  const theirs = answer.kind === 'member' ? formedWith(answer) : formingWith(answer);
+  for (const [flag, own] of Object.entries(givenIn(options, isNew))) {
+    if (own === undefined || (theirs[flag] ?? own) === own) continue;
+    const found = `${flag} is ${own} here, but ${answer.nodeId} began with ${theirs[flag]}`;
+    return failed(
+      'cluster',
+      found,
+      'Give all first members the same value. A node that comes later needs only --join.',
+    );
+  }
+  return newest?.genesis.isComplete
+    ? judgeMembership(options, newest, isNew)
+    : ok('cluster', `${answer.nodeId} has no cluster yet, and its options agree`);
+}
+
+/**
+ * Warns of two voters, for a node that does not run. The roster of a peer is more recent than the
+ * options, which only describe a new cluster.
+ */
+export function judgeSize(
+  options: ServeOptions,
+  answers: readonly Heard[],
+  isNew: boolean,
+): Check[] {
+  const { nodeId, members, bootstrapExpect, replicationFactor } = options;
+  const roster = answers.find((answer) => answer.kind === 'member')?.roster;
+  const ids = roster && new Set([nodeId, ...roster.members.map((member) => member.nodeId)]);
+  const firstCount = members === undefined ? bootstrapExpect : idsOf(members).length;
+  const nodeCount = ids?.size ?? (isNew ? firstCount : undefined);
+  if (nodeCount !== 2 && !(isNew && replicationFactor === 2)) return [];
+  const subject =
+    nodeCount === 2 ? 'two nodes make at most' : '--replication-factor gives partitions';
+  return [warning('cluster', twoVotersText(subject), twoVotersAdvice)];
+}
+
+/** The options that have to agree, by flag; undefined where any value will do. */
+type Agreed = Readonly<Record<string, string | number | undefined>>;
+
+function givenIn(options: ServeOptions, isNew: boolean): Agreed {
+  const { members, keyRouting, bootstrapExpect } = options;
+  return {
+    // Later the list may differ: nodes move, join and leave.
+    '--members': isNew && members ? memberItems(members).toSorted().join() : undefined,
+    '--partitions': clusterOptionsOf(options).partitions,
+    '--key-routing': keyRouting ?? (isNew && members ? 'key' : undefined),
+    '--bootstrap-expect': bootstrapExpect,
+  };
+}
+
+function formedWith({ genesis: { record } }: MemberAnswer): Agreed {
+  const list = record.members.map(({ nodeId, endpoint }) =>
+    endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`,
+  );
+  return {
+    '--members': list.sort().join(),
+    // As for the node itself, any number will do after a restore with named machines.
+    '--partitions': record.map.machines.length === 0 ? record.map.entries.size : undefined,
+    '--key-routing': record.map.keyRouting,
+  };
+}
+
+function formingWith({ expectedCount, partitionCount, keyRouting }: NewcomerAnswer): Agreed {
+  if (expectedCount === 0) return {};
+  return {
+    '--bootstrap-expect': expectedCount,
+    '--partitions': partitionCount,
+    '--key-routing': keyRouting,
+  };
+}
+
+function judgeMembership(
+  { nodeId, members }: ServeOptions,
+  { roster }: MemberAnswer,
+  isNew: boolean,
+): Check {
+  const ids = roster.members.map((member) => member.nodeId);
+  const cluster = `the cluster of ${listed(ids)}`;
+  if (ids.includes(nodeId)) {
+    if (!isNew) return ok('cluster', `${nodeId} is a member of ${cluster}`);
+    return failed(
+      'cluster',
+      `${nodeId} is a member already, but has no data here: it will be refused`,
+      `Mount its volume. If the data is gone, start it and run \`kommander members readmit ${nodeId}\` at another node. A new node needs another --node-id.`,
+    );
+  }
+  const step =
+    'A node that was removed returns with an empty directory, and --join instead of --members.';
+  if (members !== undefined)
+    return failed('cluster', `${nodeId} is not a member of ${cluster}`, step);
+  if (isNew) return ok('cluster', `${nodeId} will ask to join ${cluster}`);
+  return warning('cluster', `${nodeId} has run before, but is not a member of ${cluster}`, step);
+}

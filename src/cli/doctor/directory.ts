@@ -1,0 +1,136 @@
+// Checks a data directory and its disk. The log store is never opened and no directory is created;
+// the one thing that is written is a small file for timing syncs, and only while no process has the
+// store open.
+
+import { open, rm, stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { must } from '../../base/assert.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { Clock } from '../../index.ts';
+import { type DirectoryFacts, describeDirectory } from '../../offline/index.ts';
+import type { ServeOptions } from '../../server/options/serve.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
+import { judgeSpace, judgeSync } from './verdicts.ts';
+
+const syncCountMax = 50;
+/** No further sync begins after this time. */
+const syncingMsMax = 2_000;
+
+/** By the numbers of Linux. */
+const unfitFileSystems: ReadonlyMap<number, string> = new Map([
+  [0x01021994, 'tmpfs, which is lost when the machine stops'],
+  [0x858458f6, 'ramfs, which is lost when the machine stops'],
+  [0x794c7630, 'overlayfs, which is lost with the container'],
+  [0x6969, 'NFS, where syncs and locks depend on the network'],
+  [0xfe534d42, 'SMB, where syncs and locks depend on the network'],
+]);
+
+export type DirectoryState = DirectoryFacts['state'] | 'unusable';
+
+interface Directory {
+  readonly state: DirectoryState;
+  readonly checks: readonly Check[];
+}
+
+export async function checkDirectory({
+  wal,
+  data,
+  tickMs,
+  electionTicks,
+}: ServeOptions): Promise<Directory> {
+  if (wal === 'memory') {
+    const found = 'with --wal memory all data is lost with the process';
+    return withoutDisk('new', warning('directory', found, 'Give --data DIR instead.'));
+  }
+  const path = resolve(must(data, 'the options have a directory for a durable engine'));
+  try {
+    const facts = await describeDirectory(path, wal);
+    const { state, engine, present } = facts;
+    const found =
+      state === 'new'
+        ? `${path} ${present === path ? 'is empty' : 'will be created'}; the engine will be ${engine}`
+        : `${path} holds a log store of engine ${engine}`;
+    const checks = [
+      ok('directory', found),
+      ...(state === 'open' ? [] : await doubtsAbout(present, state)),
+      ...checkDisk(facts),
+      state === 'open'
+        ? unchecked('sync', 'nothing is written beside an open log store')
+        : await checkSync(present, tickMs * electionTicks, systemClock),
+    ];
+    return { state, checks };
+  } catch (error) {
+    const step = isKommanderError(error)
+      ? undefined
+      : 'Check that the volume is mounted for writing, and that the user of the node owns all files.';
+    return withoutDisk('unusable', failed('directory', problemOf(error), step));
+  }
+}
+
+function withoutDisk(state: DirectoryState, check: Check): Directory {
+  const reason = 'there is no usable directory';
+  return { state, checks: [check, unchecked('disk', reason), unchecked('sync', reason)] };
+}
+
+async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]> {
+  const doubts: Check[] = [];
+  const { uid } = await stat(path);
+  if (process.getuid?.() === 0 && uid !== 0) {
+    const found = `the permissions of its owner (user ${uid}), since root may do anything`;
+    doubts.push(unchecked('directory', found, 'Run this as the user of the node.'));
+  }
+  if (state === 'closed') {
+    const step = `Run \`kommander wal inspect ${path}\`.`;
+    doubts.push(unchecked('directory', 'whose records it holds, and whether they are whole', step));
+  }
+  return doubts;
+}
+
+function checkDisk({ space, reserveBytes, fileSystemType }: DirectoryFacts): Check[] {
+  const room =
+    space === undefined
+      ? unchecked('disk', 'its file system tells no free space')
+      : judgeSpace(space, space.freeBytes <= reserveBytes);
+  const unfit = unfitFileSystems.get(fileSystemType);
+  if (unfit === undefined) return [room];
+  return [
+    room,
+    warning('directory', `it is on ${unfit}`, 'Put it on a local disk or a block volume.'),
+  ];
+}
+
+/** Times appends of one block, each with its sync. */
+export async function checkSync(
+  directory: string,
+  electionMs: number,
+  clock: Pick<Clock, 'monotonicMs'>,
+): Promise<Check> {
+  // Log stores ignore such a name (`ignored-names.ts`), should this process be killed.
+  const path = join(directory, `._doctor-${process.pid}-${systemClock.wallMs()}`);
+  const timesMs: number[] = [];
+  try {
+    const file = await open(path, 'wx', 0o600);
+    try {
+      for (let totalMs = 0; timesMs.length < syncCountMax && totalMs < syncingMsMax; ) {
+        await file.write(Buffer.alloc(4_096, 'kommander'));
+        const beganMs = clock.monotonicMs();
+        await file.datasync();
+        const tookMs = clock.monotonicMs() - beganMs;
+        timesMs.push(tookMs);
+        totalMs += tookMs;
+      }
+    } finally {
+      await file.close();
+      await rm(path);
+    }
+  } catch (error) {
+    return failed(
+      'sync',
+      problemOf(error),
+      'Check the space, quota and health of the disk (`dmesg`).',
+    );
+  }
+  const syncMs = must(timesMs.sort((a, b) => a - b)[timesMs.length >> 1], 'one sync was timed');
+  return judgeSync(`${timesMs.length} syncs of 4 KiB`, { syncMs, electionMs });
+}

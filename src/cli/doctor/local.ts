@@ -1,0 +1,187 @@
+// Checks a node on its machine, from the options of `serve`. If it turns out to be running, what
+// only the node can measure is taken from its report; files and credentials are still checked as
+// its next start would find them.
+
+import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { listed } from '../../base/wording.ts';
+import { type Address, lookUpNodes, type Reply } from '../../offline/index.ts';
+import { tokenVariable } from '../../server/input/variables.ts';
+import type { ServeOptions } from '../../server/options/serve.ts';
+import { openFilesMax } from '../../server/serve/open-files.ts';
+import { checkSecurity, nodeSecurityOf } from '../../server/serve/security.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { credentialsOf } from '../remote/http-client.ts';
+import { type Target, targetAt } from '../remote/target.ts';
+import { checkCertificates } from './certificates.ts';
+import {
+  type Check,
+  type Examination,
+  failed,
+  ok,
+  problemOf,
+  unchecked,
+  warning,
+} from './check.ts';
+import { judgeCluster, judgeSize } from './cluster.ts';
+import { checkDirectory } from './directory.ts';
+import { checkMemory } from './memory.ts';
+import { givenPeers, judgeReplies, withoutFormer } from './peers.ts';
+import { checkLoopback, checkPorts } from './ports.ts';
+import { examineRunning } from './running.ts';
+import { judgeFiles } from './verdicts.ts';
+
+export async function examineLocally(options: ServeOptions): Promise<Examination> {
+  const { nodeId } = options;
+  const settings = await checkSettings(options);
+  const mayAsk = settings.verdict !== 'failed';
+  const directory = await checkDirectory(options);
+  const ports = await checkPorts(options);
+  const isRunning =
+    ports.some(({ verdict }) => verdict === 'failed') &&
+    (options.wal === 'memory'
+      ? mayAsk && (await answersItself(options))
+      : directory.state === 'open');
+  const peers = givenPeers(options);
+  const replies = mayAsk ? withoutFormer(await askAt(options, peers)) : [];
+  const answers = replies.flatMap(({ answer }) => (isKommanderError(answer) ? [] : answer));
+  const checks = [
+    settings,
+    ...directory.checks,
+    judgeFiles(openFilesMax(), 'this shell'),
+    ...(await checkCertificates(options, systemClock.wallMs())),
+    ...(isRunning ? [] : ports),
+    ...checkLoopback(
+      options,
+      peers.map(({ endpoint }) => endpoint),
+    ),
+    ...judgeReplies(options, replies),
+    ...(mayAsk
+      ? unasked(options, replies)
+      : [unchecked('peers', 'the settings have to be right first')]),
+    judgeCluster(options, answers, directory.state === 'new' && !isRunning),
+  ];
+  if (isRunning) return { nodeId, isRunning, checks: merged(checks, await askItself(options)) };
+  checks.push(
+    ...judgeSize(options, answers, directory.state === 'new'),
+    ...(await checkMemory(options, directory.state)),
+    directory.state === 'open'
+      ? failed(
+          'node',
+          'a process with other ports has its log store open',
+          'Stop that process, or correct --data.',
+        )
+      : ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`),
+    unchecked(
+      'ports',
+      `whether other machines reach ${options.advertise}`,
+      'Run this again after the start.',
+    ),
+  );
+  return { nodeId, isRunning, checks };
+}
+
+async function checkSettings(options: ServeOptions): Promise<Check> {
+  try {
+    const doubts = await checkSecurity(options);
+    if (doubts.length > 0) return warning('settings', doubts.join('; '));
+    return ok('settings', `valid; security between nodes: ${options.security ?? 'none'}`);
+  } catch (error) {
+    return failed('settings', problemOf(error));
+  }
+}
+
+function askAt(options: ServeOptions, addresses: readonly Address[]): Promise<Reply[]> {
+  return lookUpNodes({ nodeId: options.nodeId, security: nodeSecurityOf(options) }, addresses);
+}
+
+async function answersItself(options: ServeOptions): Promise<boolean> {
+  const replies = await askAt(options, [{ endpoint: reachable(options.listen) }]);
+  return replies.some(
+    ({ answer }) => !isKommanderError(answer) && answer.nodeId === options.nodeId,
+  );
+}
+
+function unasked({ nodeId, discovery }: ServeOptions, replies: readonly Reply[]): Check[] {
+  if (!discovery.startsWith('static'))
+    return [unchecked('peers', 'the discovery and the nodes that it finds are not contacted')];
+  if (replies.length === 0) return [unchecked('peers', 'the options name no other node')];
+  const asked = new Set([nodeId, ...replies.map((each) => each.nodeId)]);
+  const members = new Set<string>();
+  for (const { answer } of replies) {
+    if (isKommanderError(answer) || answer.kind !== 'member') continue;
+    asked.add(answer.nodeId);
+    for (const member of answer.roster.members) members.add(member.nodeId);
+  }
+  const others = [...members].filter((member) => !asked.has(member));
+  return others.length === 0
+    ? []
+    : [unchecked('peers', `${listed(others)}: no current address in the options`)];
+}
+
+async function askItself(options: ServeOptions): Promise<readonly Check[]> {
+  const step = 'Ask it with `kommander doctor --url URL`.';
+  const lacking = (['memory', 'files', 'ports', 'versions'] as const).map((name) =>
+    unchecked(name, 'needs the report of the node'),
+  );
+  if (options.http.endsWith(':0'))
+    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), ...lacking];
+  try {
+    const { nodeId, checks } = await examineRunning(ownTarget(options));
+    if (nodeId === options.nodeId) return checks;
+    return [
+      failed(
+        'node',
+        `node ${nodeId} runs at ${options.http}`,
+        'Give each node its own --http and --data.',
+      ),
+    ];
+  } catch (error) {
+    const found = `it runs, but gave no report: ${problemOf(error)}`;
+    if (isKommanderError(error, 'OUTCOME_UNKNOWN'))
+      return [failed('node', found, 'See its log, and whether its process is paused.'), ...lacking];
+    const isEarlier = isKommanderError(error, 'ROUTE_NOT_FOUND');
+    return [unchecked('node', found, isEarlier ? undefined : step), ...lacking];
+  }
+}
+
+function ownTarget(options: ServeOptions): Target {
+  const {
+    httpSecurity,
+    httpTokenFile: tokenFile,
+    tlsCa: ca,
+    tlsCertificate: certificate,
+    tlsKey: key,
+  } = options;
+  const tls = httpSecurity && {
+    ...(ca && { ca }),
+    ...(certificate && key && { certificate, key }),
+  };
+  const credentials = credentialsOf(
+    { ...tls, ...(tokenFile && { tokenFile }) },
+    { [tokenVariable]: options.httpToken },
+  );
+  return targetAt(`${httpSecurity ? 'https' : 'http'}://${reachable(options.http)}`, credentials);
+}
+
+/** Where this machine reaches what listens at `endpoint`. */
+function reachable(endpoint: string): string {
+  if (!isWildcardEndpoint(endpoint)) return endpoint;
+  const { host, port } = parseEndpoint(endpoint, { option: 'listen' });
+  return formatEndpoint({ host: host.includes(':') ? '::1' : '127.0.0.1', port });
+}
+
+/**
+ * The node's own report replaces a local check of the same name, except for failures that would
+ * prevent its next start.
+ */
+function merged(local: readonly Check[], reported: readonly Check[]): Check[] {
+  const isRefused = local.some(({ name, verdict }) => name === 'peers' && verdict === 'failed');
+  const told = reported.filter(({ name, verdict }) =>
+    name === 'peers' ? !isRefused : name !== 'certificate' || verdict === 'failed',
+  );
+  const names = new Set(told.map(({ name }) => name));
+  const isKept = ({ name, verdict }: Check): boolean =>
+    !names.has(name) || (verdict === 'failed' && name === 'cluster');
+  return [...told, ...local.filter(isKept)];
+}

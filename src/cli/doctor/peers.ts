@@ -1,0 +1,119 @@
+// Judges what other nodes replied: whether they are reached and accept the credentials, their
+// clocks and their releases.
+
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { portAdvice } from '../../base/http-errors.ts';
+import { ownGeneration, releaseVersion } from '../../base/release.ts';
+import { durationText } from '../../base/wording.ts';
+import type { Address, Reply } from '../../offline/index.ts';
+import { isIdList } from '../../server/options/discovery.ts';
+import type { ServeOptions } from '../../server/options/serve.ts';
+import { type Check, failed, ok, warning } from './check.ts';
+import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';
+
+/**
+ * A list of first members may still name nodes that have left or moved. What happens at their old
+ * addresses does not count.
+ */
+export function withoutFormer(replies: readonly Reply[]): readonly Reply[] {
+  const [roster] = replies
+    .flatMap(({ nodeId, answer }) =>
+      !isKommanderError(answer) && answer.kind === 'member' && answer.nodeId === nodeId
+        ? answer.roster
+        : [],
+    )
+    .sort((a, b) => b.version - a.version);
+  if (roster === undefined || roster.version === 0) return replies;
+  return replies.filter(
+    ({ nodeId, endpoint, answer }) =>
+      (!isKommanderError(answer) && answer.nodeId === nodeId) ||
+      roster.members.some(
+        (member) => member.nodeId === nodeId && (member.endpoint ?? endpoint) === endpoint,
+      ),
+  );
+}
+
+export function judgeReplies(options: ServeOptions, replies: readonly Reply[]): Check[] {
+  const clocks: PeerClock[] = [];
+  const releases: NodeRelease[] = [[options.nodeId, releaseText(releaseVersion, ownGeneration)]];
+  for (const { answer, askedAtMs, tookMs } of replies) {
+    if (isKommanderError(answer) || answer.nodeId === options.nodeId) continue;
+    const { nodeId: peer, about } = answer;
+    releases.push([peer, about && releaseText(about.release, about.generation)]);
+    const errorMs = tookMs / 2;
+    if (about) clocks.push({ peer, aheadMs: about.wallMs - askedAtMs - errorMs, errorMs });
+  }
+  const hasMajority = 2 * releases.length > replies.length + 1;
+  return [
+    ...replies.map((reply) => judgeReply(options, reply, hasMajority)),
+    judgeClocks(clocks),
+    judgeVersions(releases),
+  ];
+}
+
+function releaseText(release: string, generation: number): string {
+  return `${release} (generation ${generation})`;
+}
+
+/**
+ * @param hasMajority whether this node and the nodes that accept it are a majority; then a refusal
+ *   is the fault of the other side
+ */
+function judgeReply(
+  options: ServeOptions,
+  { nodeId, endpoint, answer, tookMs }: Reply,
+  hasMajority: boolean,
+): Check {
+  if (isKommanderError(answer)) {
+    const check = judgeError(options, answer, hasMajority);
+    return nodeId === undefined ? check : { ...check, found: `${nodeId}: ${check.found}` };
+  }
+  if (nodeId === undefined || nodeId === answer.nodeId)
+    return ok('peers', `${answer.nodeId} answers at ${endpoint} in ${durationText(tookMs)}`);
+  const found = `${answer.nodeId} answers at ${endpoint}, where ${nodeId} should be`;
+  return failed('peers', found, 'Correct the address in --members or --advertise.');
+}
+
+/** Silence is only a warning: one node has to start first. */
+function judgeError(
+  { security }: ServeOptions,
+  { code, message }: KommanderError,
+  hasMajority: boolean,
+): Check {
+  if (code === 'PROTOCOL_VERSION') return warning('peers', message);
+  if (code === 'NOT_AUTHENTICATED' || code === 'WRONG_CERTIFICATE') {
+    const more =
+      security === 'shared-secret' ? ' and the secrets (`sha256sum FILE`)' : ' and its files';
+    if (hasMajority)
+      return warning(
+        'peers',
+        message,
+        'Others accept this node: run `kommander doctor` on that one.',
+      );
+    return failed('peers', message, `Compare --security${more} on both nodes.`);
+  }
+  if (message.endsWith(portAdvice))
+    return failed(
+      'peers',
+      message.replace(`; ${portAdvice}`, ''),
+      `Something listens there: ${portAdvice}.`,
+    );
+  return warning(
+    'peers',
+    message,
+    'Start that node. If it runs, check the address and the firewall.',
+  );
+}
+
+/**
+ * The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell
+ * are never contacted.
+ */
+export function givenPeers({ nodeId: own, advertise, members, join }: ServeOptions): Address[] {
+  if (typeof join === 'object')
+    return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));
+  if (members === undefined || isIdList(members)) return [];
+  return Object.entries(members).flatMap(([nodeId, endpoint]) =>
+    nodeId === own ? [] : { nodeId, endpoint },
+  );
+}

@@ -1,0 +1,104 @@
+// Judges measured values, whether this process took them or a running node. The thresholds are
+// those of `explain`.
+
+import { isNearlyFull, thresholds } from '../../base/thresholds.ts';
+import { durationText, listed, sizeText, timeText } from '../../base/wording.ts';
+import type { DiskSpace } from '../../index.ts';
+import { connectionShares } from '../../server/serve/open-files.ts';
+import { type Check, failed, ok, unchecked, warning } from './check.ts';
+
+export function judgeSpace(space: DiskSpace, isFull: boolean): Check {
+  const found = `${sizeText(space.freeBytes)} of ${sizeText(space.totalBytes)} are free`;
+  const step = 'Enlarge the disk or make room on it, but delete nothing in the data directory.';
+  if (isFull) return failed('disk', `${found}: too little for the log store`, step);
+  return isNearlyFull(space) ? warning('disk', found, step) : ok('disk', found);
+}
+
+/** `sample` says which syncs the median is of. */
+export function judgeSync(
+  sample: string,
+  { syncMs, electionMs }: Record<'syncMs' | 'electionMs', number>,
+): Check {
+  const found = `${syncMs < 10 ? `${syncMs.toFixed(2)} ms` : durationText(syncMs)} (median of ${sample})`;
+  const step =
+    'See what else uses the disk (`iostat -x 1`), or give the data a local disk of its own.';
+  if (syncMs >= electionMs)
+    return failed('sync', `${found}; a leader gives up after ${durationText(electionMs)}`, step);
+  return syncMs < thresholds.slowSyncMs ? ok('sync', found) : warning('sync', found, step);
+}
+
+/** `limit` is infinite if it is not known. */
+export function judgeFiles(limit: number, who: 'this shell' | 'the node'): Check {
+  if (!Number.isFinite(limit))
+    return unchecked('files', `the limit of ${who} is not known`, 'See `ulimit -Hn`.');
+  const found = `${who} may open ${limit} files`;
+  const { http, node } = connectionShares(limit);
+  if (http === connectionShares(Infinity).http) return ok('files', found);
+  return warning(
+    'files',
+    `${found}: enough for ${http} connections of clients and ${node} of nodes`,
+    'Raise the hard limit to 16384 or more: LimitNOFILE of systemd, --ulimit nofile of Docker.',
+  );
+}
+
+export function judgeExpiry(
+  what: string,
+  { endsAtMs, wallMs }: Record<'endsAtMs' | 'wallMs', number>,
+): Check {
+  const restMs = endsAtMs - wallMs;
+  const step = 'Renew it. A running node reads the new files by itself.';
+  if (restMs <= 0) return failed('certificate', `${what} expired at ${timeText(endsAtMs)}`, step);
+  const found = `${what} expires in ${durationText(restMs)}, at ${timeText(endsAtMs)}`;
+  return restMs > thresholds.certificateRestMs
+    ? ok('certificate', found)
+    : warning('certificate', found, step);
+}
+
+/** How far a peer's clock is ahead, and by how much that may be wrong. */
+export interface PeerClock {
+  readonly peer: string;
+  readonly aheadMs: number;
+  readonly errorMs: number;
+}
+
+export function judgeClocks(clocks: readonly PeerClock[]): Check {
+  if (clocks.length === 0)
+    return unchecked('clock', 'no other node told its time', 'See `timedatectl status`.');
+  const off = clocks.filter(
+    ({ aheadMs, errorMs }) => Math.abs(aheadMs) > thresholds.clockOffMs + errorMs,
+  );
+  if (off.length === 0) {
+    const boundMs = Math.max(
+      1,
+      ...clocks.map(({ aheadMs, errorMs }) => Math.abs(aheadMs) + errorMs),
+    );
+    return ok(
+      'clock',
+      `within ${durationText(boundMs)} of ${listed(clocks.map(({ peer }) => peer))}`,
+    );
+  }
+  const found = off.map(
+    ({ peer, aheadMs }) =>
+      `${durationText(Math.abs(aheadMs))} ${aheadMs > 0 ? 'behind' : 'ahead of'} ${peer}`,
+  );
+  const own = clocks.length === 1 ? 'both nodes' : 'this node';
+  const suspects = off.length === clocks.length ? own : listed(off.map(({ peer }) => peer));
+  return warning(
+    'clock',
+    listed(found),
+    `Synchronise the time of ${suspects}: \`timedatectl status\`.`,
+  );
+}
+
+/** A node and its release; the release is undefined if the node is too old to report it. */
+export type NodeRelease = readonly [nodeId: string, release: string | undefined];
+
+export function judgeVersions(releases: readonly NodeRelease[]): Check {
+  const groups = Map.groupBy(releases, ([, release]) => release ?? 'an earlier release');
+  const found = [...groups]
+    .map(([release, nodes]) => `${release} on ${listed(nodes.map(([nodeId]) => nodeId))}`)
+    .join('; ');
+  return groups.size === 1
+    ? ok('versions', found)
+    : warning('versions', found, 'Finish the upgrade: `kommander upgrade status`.');
+}

@@ -1,0 +1,109 @@
+// The tree of commands, under the headings of the help. To add one, declare it with `command.ts`
+// and list it here. What it needs for its work it imports in its action, so that the other commands
+// start quickly.
+
+import { Command, Option } from 'commander';
+import { releaseVersion } from '../base/release.ts';
+import { choosing, examplesText } from './command.ts';
+import { addBackupCommands } from './commands/backup.ts';
+import { addBalanceCommands } from './commands/balance.ts';
+import { addCertificateCommands } from './commands/certs.ts';
+import { addRebuildCommand, addVerifyCommand } from './commands/comparison.ts';
+import { addDoctorCommand } from './commands/doctor.ts';
+import { addKeepCommand, addLeaseCommands } from './commands/expiry.ts';
+import { addExplainCommand } from './commands/explain.ts';
+import { addKeyCommands } from './commands/keys.ts';
+import { addElectionCommands, addLockCommand, addSequenceCommands } from './commands/locks.ts';
+import { addMembersCommands } from './commands/members.ts';
+import { addStatusCommand, addTransferCommand } from './commands/node.ts';
+import { addPartitionsCommands } from './commands/partitions.ts';
+import { addProfilesCommand } from './commands/profiles.ts';
+import { addQueueCommands } from './commands/queues.ts';
+import { addRangeCommands } from './commands/ranges.ts';
+import { addRecoverCommands } from './commands/recover.ts';
+import { addReplayCommand } from './commands/replay.ts';
+import { addScheduleCommands } from './commands/schedules.ts';
+import { addDemoCommand, addServeCommand } from './commands/serve.ts';
+import { addUpgradeCommand } from './commands/upgrade.ts';
+import { addWalCommands } from './commands/wal.ts';
+import { addWatchCommand } from './commands/watch.ts';
+import { addCompletionCommand } from './completion/command.ts';
+import { configureHelp } from './help.ts';
+import { isAllJson, printError } from './terminal/output.ts';
+
+/** @param entryFile the script that was started, for commands that start it again */
+export function buildProgram(entryFile: string): Command {
+  const program = newProgram();
+
+  program.commandsGroup('Run:');
+  addServeCommand(program, entryFile);
+  addDemoCommand(program, entryFile);
+
+  program.commandsGroup('Read and write keys:');
+  addKeyCommands(program);
+  addWatchCommand(program);
+  addRangeCommands(program);
+  addLeaseCommands(program);
+  addKeepCommand(program);
+
+  program.commandsGroup('Coordinate programs:');
+  addLockCommand(program);
+  addElectionCommands(program);
+  addSequenceCommands(program);
+  addQueueCommands(program);
+  addScheduleCommands(program);
+
+  program.commandsGroup('Inspect:');
+  addStatusCommand(program);
+  addExplainCommand(program);
+  addDoctorCommand(program);
+  addVerifyCommand(program);
+  addReplayCommand(program);
+
+  program.commandsGroup('Manage the cluster:');
+  addMembersCommands(program);
+  addPartitionsCommands(program);
+  addBalanceCommands(program);
+  addTransferCommand(program);
+  addUpgradeCommand(program);
+
+  program.commandsGroup('Back up and repair:');
+  addBackupCommands(program);
+  addRebuildCommand(program);
+  addRecoverCommands(program);
+  addWalCommands(program);
+
+  program.commandsGroup('Set up:');
+  addCertificateCommands(program);
+  addProfilesCommand(program);
+  addCompletionCommand(program);
+
+  configureHelp(program);
+  return program;
+}
+
+function newProgram(): Command {
+  const program = new Command('kommander');
+  const examples = examplesText({
+    'Try a cluster on this machine': 'kommander demo',
+    'Ask the first of these nodes that answers': 'kommander status --url a:7101,b:7101,c:7101',
+    'See the options and examples of a command': 'kommander members replace --help',
+  });
+  return program
+    .description(
+      'Distributed consensus for Node.js: a replicated key-value store, its demo and client.',
+    )
+    .version(releaseVersion, '-V, --version', 'print the version')
+    .addOption(
+      choosing(new Option('--output <FORMAT>', 'format of results and errors'), ['text', 'json']),
+    )
+    .helpOption('-h, --help', 'show this help')
+    .helpCommand(false)
+    .addHelpText('after', examples)
+    .configureOutput({
+      writeErr: (text) => {
+        if (!isAllJson(program)) printError(text);
+      },
+    })
+    .exitOverride();
+}

@@ -1,0 +1,260 @@
+// Requests of commands to a cluster. Its addresses are tried in turn, each once, and nodes that
+// take no full part in it last. A request that may have had an effect is never repeated. The errors
+// of nodes are passed on unchanged.
+
+import { must } from '../../base/assert.ts';
+import {
+  type ErrorCode,
+  FreeKommanderError,
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+} from '../../base/errors.ts';
+import { httpStatusOf } from '../../base/http-errors.ts';
+import { errorIn, fieldsIn, strangeAnswer } from '../../client/protocol/answers.ts';
+import type { PartitionsJson } from '../../http/operators/json/partitions.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { ErrorOfLines } from '../terminal/failure.ts';
+import { oneLine } from '../terminal/table.ts';
+import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
+import type { Target } from './target.ts';
+
+/** Milliseconds for one of several nodes to show that it is alive. */
+const probeMsMax = 3_000;
+/** Milliseconds until a request is abandoned: longer than any wait inside the server. */
+export const requestMsMax = 30_000;
+/** Milliseconds for a node's answer to arrive after the time that the node was given. */
+export const graceMs = 10_000;
+/**
+ * Bytes of one answer: enough for the largest entry, and for the status of the largest number of
+ * partitions.
+ */
+export const answerBytesMax = 67_108_864;
+
+/** If one node refuses a change of the cluster with one of these codes, every node would. */
+const verdictCodes: readonly ErrorCode[] = [
+  'MEMBERSHIP_REFUSED',
+  'PARTITION_BUSY',
+  'UPGRADE_NEEDED',
+];
+
+interface RequestInput {
+  readonly method?: string;
+  readonly body?: string | Uint8Array;
+  /** Default: aborts after 30 seconds. */
+  readonly signal?: AbortSignal;
+}
+
+/**
+ * @throws KommanderError the server's error, or TRANSPORT_FAILED / OUTCOME_UNKNOWN when there is no
+ *   answer
+ */
+export async function request(
+  target: Target,
+  path: string,
+  init: RequestInput = {},
+): Promise<HttpReply> {
+  const { urls, answering } = target;
+  const errors: KommanderError[] = [];
+  const queue = [...new Set(answering === undefined ? urls : [answering, ...urls])];
+  const unprobed = new Set(urls.length > 1 ? urls.filter((url) => url !== answering) : []);
+  for (const url of queue) {
+    try {
+      if (unprobed.delete(url) && !(await probe(target, url, init.signal))) {
+        // If no other node answers, this one says what it is waiting for.
+        queue.push(url);
+        continue;
+      }
+      target.answering = url;
+      return await requestAt(target, url, { ...init, path });
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      if (init.signal?.aborted || !mayTryNext(error, init)) throw outcomeOf(error, init);
+      errors.push(outcomeOf(error, init));
+    }
+  }
+  const telling = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
+  const reasons = errors.map(({ message }) => `\n  ${oneLine(message)}`).join('');
+  throw telling ?? new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
+}
+
+/**
+ * Checks that a node answers at all. A frozen node would take a write and leave its outcome
+ * unknown.
+ *
+ * @returns false if the node is starting, joining, refused, leaving or stopped
+ * @throws TRANSPORT_FAILED
+ */
+export async function probe(
+  { credentials }: Target,
+  url: string,
+  ended?: AbortSignal,
+): Promise<boolean> {
+  const late = AbortSignal.timeout(probeMsMax);
+  const signal = ended === undefined ? late : AbortSignal.any([late, ended]);
+  try {
+    const reply = await send(`${url}/healthz`, { signal, credentials });
+    const health = (await bytesOf(reply, answerBytesMax)).toString();
+    const { status = 'running', phase = 'member' } = fieldsIn(health);
+    return status === 'running' && phase === 'member';
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    const message = late.aborted ? `${url} did not answer within ${probeMsMax} ms` : error.message;
+    throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
+  }
+}
+
+/** A read commits nothing, whatever became of it. */
+function outcomeOf(error: KommanderError, { method = 'GET' }: RequestInput): KommanderError {
+  return method === 'GET' && error.mayHaveCommitted ? withoutEffect(error) : error;
+}
+
+function mayTryNext(
+  { code, mayHaveCommitted }: KommanderError,
+  { method = 'GET' }: RequestInput,
+): boolean {
+  // All nodes refuse for the sake of one that is short of memory.
+  const isUnavailable = httpStatusOf[code] >= 503 && code !== 'MEMORY_FULL';
+  if (method === 'GET') return isUnavailable;
+  return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
+}
+
+/**
+ * Probes a node while it works on a read, so that there is time to ask the next node if this one
+ * freezes.
+ * @throws as `send` and `probe`
+ */
+async function whileAlive(
+  target: Target,
+  url: string,
+  read: (frozen: AbortSignal) => Promise<HttpReply>,
+): Promise<HttpReply> {
+  const [frozen, answered] = [new AbortController(), new AbortController()];
+  const check = (): void => {
+    timer = systemClock.setTimer(probeMsMax, check);
+    probe(target, url, answered.signal).catch((error: unknown) => {
+      if (!answered.signal.aborted) frozen.abort(error);
+    });
+  };
+  let timer = systemClock.setTimer(probeMsMax, check);
+  try {
+    return await read(frozen.signal);
+  } catch (error) {
+    frozen.signal.throwIfAborted();
+    throw error;
+  } finally {
+    timer.cancel();
+    answered.abort();
+  }
+}
+
+async function requestAt(
+  target: Target,
+  url: string,
+  { path, ...init }: RequestInput & { readonly path: string },
+): Promise<HttpReply> {
+  const signal = init.signal ?? AbortSignal.timeout(requestMsMax);
+  const { credentials, profile, urls } = target;
+  const ask = (frozen?: AbortSignal): Promise<HttpReply> =>
+    send(url + path, {
+      ...init,
+      signal: frozen ? AbortSignal.any([signal, frozen]) : signal,
+      credentials,
+    });
+  const mayMove = urls.length > 1 && (init.method ?? 'GET') === 'GET';
+  const reply = await (mayMove ? whileAlive(target, url, ask) : ask());
+  if (reply.status >= 200 && reply.status < 300) return reply;
+  const error = await failureOf(url, reply);
+  if (error.code !== 'NOT_AUTHENTICATED') throw error;
+  const { code, details } = error;
+  const advice =
+    profile === undefined
+      ? credentialAdvice(details.reason, credentials)
+      : `it refuses the caller (${String(details.reason)}): check "tokenFile", "certificate" and "key" of profile "${profile}"`;
+  throw new FreeKommanderError(`${url} did nothing: ${advice}`, { code, details });
+}
+
+/** The address that the last request went to. */
+export function askedUrl({ answering }: Target): string {
+  return must(answering, 'a request was sent');
+}
+
+/** The whole body of the answer to the last request, which was `init`. @throws OUTCOME_UNKNOWN */
+export async function bodyOf(
+  target: Target,
+  reply: HttpReply,
+  init: RequestInput = {},
+): Promise<Buffer> {
+  try {
+    return await bytesOf(reply, answerBytesMax);
+  } catch (cause) {
+    throw outcomeOf(cutShort(askedUrl(target), cause), init);
+  }
+}
+
+export async function textOf(target: Target, path: string, init?: RequestInput): Promise<string> {
+  return (await bodyOf(target, await request(target, path, init), init)).toString();
+}
+
+export async function jsonOf<Json>(
+  target: Target,
+  path: string,
+  init?: RequestInput,
+): Promise<Json> {
+  const text = await textOf(target, path, init);
+  try {
+    return JSON.parse(text) as Json;
+  } catch (error) {
+    throw error instanceof SyntaxError ? strangeAnswer(askedUrl(target), 200) : error;
+  }
+}
+
+/**
+ * Gets JSON from a route that earlier versions lack, or posts `body` to it.
+ * @throws as `request`
+ */
+export async function callRoute<Json>(
+  target: Target,
+  path: string,
+  { body, ...init }: { readonly body?: object; readonly signal?: AbortSignal } = {},
+): Promise<Json> {
+  try {
+    const post = body && { method: 'POST', body: JSON.stringify(body) };
+    return await jsonOf<Json>(target, path, { ...init, ...post });
+  } catch (error) {
+    const isUnknown =
+      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
+    if (!isUnknown) throw error;
+    throw new FreeKommanderError(
+      `the node at ${askedUrl(target)} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
+      { code: error.code },
+    );
+  }
+}
+
+/** All pages of `GET /v1/partitions`, with the version and the changes of the last one. */
+export async function fetchPartitions(target: Target): Promise<PartitionsJson> {
+  const partitions: PartitionsJson['partitions'][number][] = [];
+  for (let from = 0; ; ) {
+    const page = await callRoute<PartitionsJson>(target, `/v1/partitions?from=${from}`);
+    partitions.push(...page.partitions);
+    const next = page.nextPartition ?? 0;
+    if (next <= from) return { ...page, partitions };
+    from = next;
+  }
+}
+
+async function failureOf(url: string, reply: HttpReply): Promise<KommanderError> {
+  try {
+    return errorIn(url, reply.status, (await bytesOf(reply, answerBytesMax)).toString());
+  } catch (error) {
+    return cutShort(url, error);
+  }
+}
+
+function cutShort(url: string, cause: unknown): KommanderError {
+  return new KommanderError(`the answer of ${url} ended before it was complete`, {
+    code: 'OUTCOME_UNKNOWN',
+    cause,
+  });
+}

@@ -1,0 +1,151 @@
+// Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is
+// not known now.
+
+import type {
+  BalanceJson,
+  ChangeJson,
+  MoveJson,
+  PartitionJson,
+  PartitionsJson,
+  PlacementJson,
+} from '../../http/operators/json/partitions.ts';
+import { hashEnd } from '../../server/keys/store/command.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
+import { notRunningLine, stepsTable } from './members.ts';
+
+/**
+ * In the order of the hashes, so that neighbours stand together. `remarks` are lines below the
+ * table.
+ */
+export function partitionsTable(
+  { version, keyRouting, partitions, changes, node, state }: PartitionsJson,
+  remarks: readonly string[] = [],
+): string {
+  const doubts = state === undefined ? [] : [notRunningLine(node, state)];
+  if (state === 'refused') return linesText(doubts);
+  const columns = [
+    'partition',
+    'hashes',
+    'keys',
+    'bytes',
+    'leader',
+    'voters',
+    'learners',
+    'factor',
+    'labels',
+  ];
+  const rows = partitions
+    .toSorted((one, other) => (one.range?.fromHash ?? hashEnd) - (other.range?.fromHash ?? hashEnd))
+    .map((each) => [
+      `${each.partition}`,
+      ...(each.machine === undefined
+        ? [hashesText(each), `${each.keys ?? '?'}`, `${each.bytes ?? '?'}`]
+        : [`(${each.machine})`, '-', '-']),
+      each.leader ?? '?',
+      listText(each.voters),
+      listText(each.learners),
+      each.replicationFactor === 0 ? 'all' : `${each.replicationFactor ?? '-'}`,
+      listText(each.labels),
+    ]);
+  return linesText([
+    ...alignedLines([columns, ...rows]),
+    ...changes.map(rangeChangeLine),
+    ...remarks,
+    ...doubts,
+    `version ${version}, routed by ${keyRouting}`,
+  ]);
+}
+
+export function rangeChangeLine({
+  kind,
+  source,
+  target,
+  phase,
+}: PartitionsJson['changes'][number]): string {
+  return kind === 'split'
+    ? `partition ${target} is being split off ${source} (${phase})`
+    : `partition ${source} is being merged into ${target} (${phase})`;
+}
+
+/** @param source the partition that a merge removes */
+export function changeText(
+  { kind, partition, partitions, voters, steps }: ChangeJson,
+  source?: number,
+): string {
+  if (kind === 'remove') return `partition ${partition} is removed, with its data\n`;
+  const lines = partitions.map((each) => {
+    const isNew = kind !== 'merge' && each.partition === partition;
+    const owned = each.range ? `hashes ${hashesText(each)}` : 'no keys';
+    return `${isNew ? 'new ' : ''}partition ${each.partition} owns ${owned}, on ${listText(voters)}`;
+  });
+  if (kind === 'merge') lines.unshift(`partition ${source} is merged into ${partition}`);
+  return (steps.length === 0 ? '' : stepsTable(steps)) + linesText(lines);
+}
+
+export function placementText({
+  partition,
+  replicationFactor,
+  candidates,
+  balancer,
+}: PlacementJson): string {
+  const count = Math.min(replicationFactor, candidates.length) || 'all';
+  const lines = [`partition ${partition} belongs on ${count} of the nodes ${listText(candidates)}`];
+  if (balancer === 'off' || balancer === 'paused')
+    lines.push(`the balancer is ${balancer}: nothing moves until \`kommander balance resume\``);
+  return linesText(lines);
+}
+
+const balancerStates: Readonly<Record<BalanceJson['state'], string>> = {
+  off: 'the balancer is off until `kommander balance resume`',
+  paused: 'the balancer is paused',
+  moving: 'the balancer has moves to make',
+  balanced: 'the cluster is balanced',
+};
+
+export function balancerLine({ state, replicationFactor }: BalanceJson): string {
+  return `${balancerStates[state]}; replication factor: ${replicationFactor || 'all nodes'}`;
+}
+
+export function balanceText(json: BalanceJson, explains: boolean): string {
+  const columns = ['node', 'state', 'zone', 'labels', 'replicas', 'leaders', 'writes/s', 'bytes/s'];
+  const rows = json.nodes.map((each) => [
+    each.node,
+    each.state,
+    each.zone ?? '-',
+    listText(each.labels),
+    ...[each.replicas, each.leaders, each.writesPerSecond, each.bytesPerSecond].map(
+      (value) => `${Math.round(value)}`,
+    ),
+  ]);
+  return linesText([
+    balancerLine(json),
+    ...alignedLines([columns, ...rows]),
+    ...json.problems.map((problem) => `problem: ${problem}`),
+    ...(explains ? [...movesLines('last', json.recent), ...movesLines('next', json.next)] : []),
+  ]);
+}
+
+function movesLines(which: string, moves: readonly MoveJson[]): string[] {
+  if (moves.length === 0) return ['', `${which} moves: none`];
+  const rows = moves.map(({ partition, kind, from, to, reason }) => [
+    `${partition}`,
+    kind,
+    from ?? '-',
+    to ?? '-',
+    reason,
+  ]);
+  return [
+    '',
+    `${which} moves:`,
+    ...alignedLines([['partition', 'what', 'from', 'to', 'why'], ...rows]),
+  ];
+}
+
+/** Both ends are inclusive. */
+function hashesText({ range }: PartitionJson): string {
+  return range ? `${range.fromHash}-${range.endHash - 1}` : '-';
+}
+
+function listText(names: readonly string[] | null | undefined): string {
+  return names ? names.join(',') || '-' : '?';
+}

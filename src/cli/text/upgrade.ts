@@ -1,0 +1,104 @@
+// The status of an upgrade for people.
+
+import type {
+  FeatureJson,
+  MachineJson,
+  NodeJson,
+  UpgradeJson,
+} from '../../http/operators/json/upgrade.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
+
+export function upgradeText(status: UpgradeJson): string {
+  const nodes = status.nodes.map((each) => [
+    each.isUp ? each.node : `${each.node} (down)`,
+    each.version ?? '-',
+    `${each.generation ?? '?'}${each.holdGeneration ? `, holds ${each.holdGeneration}` : ''}`,
+    verdictOf(each),
+  ]);
+  const features = status.features.map((each) => [
+    each.title,
+    `${each.generation}`,
+    each.endsWayBack ? 'yes' : 'no',
+    stateOf(each),
+  ]);
+  return linesText([
+    ...alignedLines([['node', 'version', 'generation', 'restart'], ...nodes]),
+    '',
+    ...alignedLines([['feature', 'since', 'ends the way back', 'state'], ...features]),
+    '',
+    ...wayBackLines(status),
+    ...(status.machines ?? []).flatMap(machineLines),
+  ]);
+}
+
+export function restartText(node: NodeJson): string {
+  return linesText([`a restart of ${node.node} is ${verdictOf(node)}`]);
+}
+
+function verdictOf({ restart: { isSafe, reason, unverified } }: NodeJson): string {
+  if (!isSafe) return `not safe: ${reason}`;
+  return unverified.length === 0 ? 'safe' : `safe, unless ${unverified.join(' or ')} lags`;
+}
+
+const reasonTexts = {
+  earlierRelease: 'earlier release',
+  unheard: 'release unknown',
+  hold: '--hold-generation',
+} as const;
+
+function stateOf({ state, heldBackBy }: FeatureJson): string {
+  const who = [...Map.groupBy(heldBackBy, ({ reason }) => reason)]
+    .map(([reason, all]) => `${all.map(({ node }) => node).join(', ')} (${reasonTexts[reason]})`)
+    .join('; ');
+  if (state === 'inUse') return who === '' ? 'in use' : `in use: upgrade ${who}`;
+  return state === 'heldBack' ? `held back by ${who}` : state;
+}
+
+function wayBackLines({ wayBack, features }: UpgradeJson): string[] {
+  const { generation, endedBy, isCertain, waitsFor } = wayBack;
+  const ending = features.find(({ name }) => name === endedBy.at(-1));
+  const open = features.filter(
+    (each) => each.endsWayBack && each.state === 'available' && each.generation > generation,
+  );
+  return [
+    `way back: to generation ${generation}${ending ? `; earlier ones lack ${ending.title}, which the cluster has used` : ''}`,
+    !isCertain &&
+      'this is not certain: some partitions have no upgraded replica that has caught up',
+    waitsFor.length > 0 &&
+      `do not downgrade ${waitsFor.join(', ')} until the running split or merge has ended`,
+    open.length > 0 &&
+      `the first use of an available feature can end it; --hold-generation ${generation} prevents that`,
+  ].filter((line) => line !== false);
+}
+
+function machineLines({
+  machine,
+  nodes,
+  versions,
+  heldBackBy,
+  neededVersion,
+  isBuiltIn,
+}: MachineJson): string[] {
+  const shares = versions.map(
+    ({ version, partitions: { length } }) =>
+      `${length} ${length === 1 ? 'partition' : 'partitions'} in ${version === 0 ? 'no known version' : `version ${version}`}`,
+  );
+  const codes = nodes.map(
+    ({ node, oldestVersion: from, newestVersion: to, heldVersion: held }) =>
+      `${node} has ${from === to ? to : `${from} to ${to}`}${held ? ` and holds ${held}` : ''}`,
+  );
+  const isDeletable = nodes.some(({ oldestVersion }) => oldestVersion < (neededVersion ?? 0));
+  const advice = isDeletable
+    ? `the code before version ${neededVersion} may be deleted; only backups from before the switch need it`
+    : `keep the code from version ${neededVersion} on`;
+  return [
+    '',
+    `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
+    ...heldBackBy.map(({ message }) => `  held back: ${message}`),
+    ...(isBuiltIn
+      ? []
+      : [
+          `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
+        ]),
+  ];
+}

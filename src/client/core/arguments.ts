@@ -1,0 +1,163 @@
+// Checks of what callers give the client. Limits of the store are left to the server; this file
+// checks only what would not reach the server as it was meant, such as a misspelt condition.
+
+import { invalidArgument, invalidOption } from '../../base/errors.ts';
+import {
+  aFlag,
+  aFunction,
+  checkGiven,
+  type OptionRow,
+  type OptionTable,
+  type TestRule,
+  timerMsMax,
+  type WithDefaults,
+} from '../../base/option-table.ts';
+import type {
+  CallOptions,
+  ClientOptions,
+  DeleteRangeOptions,
+  GetOptions,
+  ImportOptions,
+  KeyLeaseOptions,
+  ListOptions,
+  PutOptions,
+  TransactionOptions,
+  WatchOptions,
+  WriteOptions,
+} from '../api.ts';
+import { consistencies } from '../protocol/batch.ts';
+import { aLeaseId, keyTtls, leaseTtls } from '../protocol/lifetimes.ts';
+
+type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch' | 'owner'>;
+
+const aDuration = { min: 1, max: timerMsMax };
+const aText: TestRule = { expected: 'a string without lone surrogates', accepts: isText };
+
+export const clientOptionTable: OptionTable<ClientSettings> = {
+  urls: { expected: 'a list of URLs', accepts: Array.isArray, isRequired: true, isSecret: true },
+  token: {
+    expected: 'printable ASCII without spaces or line ends, or a function',
+    accepts: (value) => typeof value === 'function' || isToken(value),
+    isSecret: true,
+  },
+  timeoutMs: { ...aDuration, byDefault: 30_000 },
+  // A server gives up after five seconds, and says why.
+  attemptMs: { ...aDuration, byDefault: 6_000 },
+  fetch: aFunction,
+  owner: {
+    expected: '1 to 256 characters',
+    accepts: (value) => typeof value === 'string' && /^.{1,256}$/s.test(value),
+  },
+  batch: { ...aFlag, deriveDefault: ({ fetch }) => fetch === undefined },
+};
+
+export const callRules: OptionTable<CallOptions> = {
+  signal: { expected: 'an AbortSignal', accepts: (value) => value instanceof AbortSignal },
+  timeoutMs: aDuration,
+};
+
+export const getRules: OptionTable<GetOptions> = {
+  ...callRules,
+  consistency: { choices: consistencies },
+  maxStalenessMs: { min: 0, max: timerMsMax },
+};
+
+const boundRules = { prefix: aText, from: aText, before: aText };
+
+export const exportRules: OptionTable<ListOptions> = { ...getRules, ...boundRules, after: aText };
+export const listRules: OptionTable<ListOptions & { values?: boolean }> = {
+  ...exportRules,
+  values: aFlag,
+};
+export const scheduleListRules: OptionTable<CallOptions & { prefix?: string }> = {
+  ...callRules,
+  prefix: aText,
+};
+export const importRules: OptionTable<ImportOptions> = { ...callRules, onProgress: aFunction };
+
+export const deleteRangeRules: OptionTable<DeleteRangeOptions> = {
+  ...callRules,
+  ...boundRules,
+  all: aFlag,
+  onProgress: aFunction,
+};
+
+export const watchRules: OptionTable<WatchOptions> = {
+  ...callRules,
+  prefix: aText,
+  from: aText,
+  list: aFlag,
+};
+
+export const transactionRules: OptionTable<TransactionOptions> = {
+  ...callRules,
+  idempotencyKey: {
+    expected: '1 to 255 characters of printable ASCII',
+    accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
+    isSecret: true,
+  },
+};
+
+export const writeRules: OptionTable<WriteOptions> = {
+  ...transactionRules,
+  ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
+};
+
+export const putRules: OptionTable<PutOptions> = {
+  ...writeRules,
+  ttlMs: keyTtls,
+  lease: { ...aLeaseId, isSecret: true },
+};
+
+export const leaseRules: OptionTable<KeyLeaseOptions> = { ...callRules, ttlMs: leaseTtls };
+
+/** @throws INVALID_OPTION, INVALID_ARGUMENT */
+export function checkOptions(options: object, table: Readonly<Record<string, OptionRow>>): void {
+  if (typeof options !== 'object' || options === null)
+    throw invalidArgument('options', 'the options must be an object');
+  checkGiven(table, options);
+}
+
+/** The URLs without a slash at their ends. @throws INVALID_OPTION */
+export function checkedUrls(urls: readonly string[]): readonly string[] {
+  if (urls.length === 0) throw invalidOption('urls', 'must name a server');
+  return urls.map((given, at) => {
+    const url = URL.canParse(given) ? new URL(given) : undefined;
+    if (url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname)
+      return url.href.replace(/\/$/, '');
+    const expected = 'a URL such as http://127.0.0.1:7101, without password or query';
+    throw invalidOption('urls', `must have at position ${at} ${expected}`);
+  });
+}
+
+/** @throws INVALID_OPTION */
+export function checkedToken(token: string | (() => string)): string {
+  const present = typeof token === 'function' ? token() : token;
+  if (isToken(present)) return present;
+  throw invalidOption('token', 'must return printable ASCII without spaces or line ends');
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkKey(key: string): void {
+  if (!isText(key) || key === '')
+    throw invalidArgument('key', `the key must be ${aText.expected}, not empty`);
+}
+
+/** A copy, so that all attempts send the same. @throws INVALID_ARGUMENT */
+export function checkedValue(value: string | Uint8Array): string | Uint8Array<ArrayBuffer> {
+  if (value instanceof Uint8Array) return new Uint8Array(value);
+  if (isText(value)) return value;
+  const expected =
+    typeof value === 'string'
+      ? aText.expected
+      : 'a string; to store other data, use JSON.stringify';
+  throw invalidArgument('value', `the value must be a Uint8Array or ${expected}`);
+}
+
+function isText(value: unknown): boolean {
+  return typeof value === 'string' && value.isWellFormed();
+}
+
+function isToken(value: unknown): boolean {
+  return typeof value === 'string' && /^[!-~]+$/.test(value);
+}

@@ -1,0 +1,204 @@
+// One attempt of a call at one server: in a batch or in a request of its own, and without its
+// idempotency key where the cluster cannot take one. When to make which attempt is decided in
+// calling.ts.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { ClientOptions } from '../api.ts';
+import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from '../protocol/answers.ts';
+import type { Part } from '../protocol/batch.ts';
+import type { Admission } from './admission.ts';
+import { type Batcher, joinBatch, takesBatches } from './batching.ts';
+import { alarm, stopwatch } from './runtime.ts';
+import { type Reply, send } from './sending.ts';
+import { noteHeaders, type Server } from './servers.ts';
+
+/** What the calls of a client share. */
+export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
+  readonly timeoutMs: number;
+  readonly admission: Admission;
+}
+
+export interface Request<Result> {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  /**
+   * Absent for a group, which can only be a part of a batch, and ends with its first failure unless
+   * an attempt may have taken effect.
+   *
+   * @param ageMs since the first attempt that may have taken effect; otherwise 0
+   */
+  readonly path?: (ageMs: number) => string;
+  readonly headers?: () => Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
+  /**
+   * What to ask, without `headers`, where an earlier release refuses `path`, or a partition has no
+   * session left. Such a write is not safe to repeat.
+   */
+  readonly plainPath?: (() => string) | undefined;
+  /** Default: by the method. */
+  readonly isWrite?: boolean;
+  /** Milliseconds for which the server may hold the request, and is not taken for silent. */
+  readonly waitMs?: number;
+  /** Whether an error says that the server's release lacks this request. */
+  readonly isUnknown?: ((error: KommanderError) => boolean) | undefined;
+  /** The leader of this key is asked first. */
+  readonly key?: string | undefined;
+  /** Reads a 2xx answer. @returns undefined if it is not that of a node */
+  readonly take?: ((reply: Reply, server: Server) => Promise<Result | undefined>) | undefined;
+  /** The same as `path` and `take`, for a request that can be a part of a batch. */
+  readonly operation?: ((ageMs: number) => Part) | undefined;
+  readonly takeOutcome?: (outcome: Fields) => Result | undefined;
+}
+
+/** What the attempts of a call share. */
+export interface Attempts<Result> {
+  readonly caller: Caller;
+  readonly request: Request<Result>;
+  readonly isWrite: boolean;
+  readonly credentials: Readonly<Record<string, string>>;
+  readonly signal: AbortSignal | undefined;
+  readonly restMs: () => number;
+  /** The attempts that are running or may have written, the oldest first. */
+  readonly open: readonly Attempt[];
+}
+
+export class Attempt {
+  readonly server: Server;
+  readonly ageMs: () => number = stopwatch();
+  /** True until the attempt has its outcome, or its call has ended. */
+  isRunning = true;
+  /**
+   * The attempt writes without an idempotency key, so no other attempt may be made unless this one
+   * fails without effect.
+   */
+  isUnsafe = false;
+  /** The attempt's request is large, or the body of its answer is being read. */
+  isTransferring: boolean;
+  /** The age from which the next server is asked too; undefined while a server may hold it. */
+  shareMs: number | undefined;
+  /** The server's `heardCount` when the call last looked at the attempt. */
+  heardCount = 0;
+  /** Ends its present request. */
+  hangUp: (() => void) | undefined;
+
+  constructor(server: Server, isLarge: boolean) {
+    this.server = server;
+    this.isTransferring = isLarge;
+  }
+}
+
+/** Calls `onOutcome` once, after it has returned. */
+export function makeAttempt<Result>(
+  call: Attempts<Result>,
+  attempt: Attempt,
+  onOutcome: (outcome: Result | KommanderError) => void,
+): void {
+  const { caller, request, credentials, signal } = call;
+  const { server } = attempt;
+  if (!request.operation || !takesBatches(caller, server))
+    return void outcomeAlone(call, attempt, undefined).then(onOutcome);
+  const operation = request.operation(doubtAgeMs(call, attempt));
+  const part = { operation, credentials, limitMs: limitMsOf(call), signal };
+  attempt.hangUp = joinBatch(caller, server, part, (joined) => {
+    if (joined === undefined || joined instanceof KommanderError)
+      void outcomeAlone(call, attempt, joined).then(onOutcome);
+    else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
+  });
+}
+
+/** Makes a request of its own where that can help. Never rejects. @param failure in a batch */
+async function outcomeAlone<Result>(
+  call: Attempts<Result>,
+  attempt: Attempt,
+  failure: KommanderError | undefined,
+): Promise<Result | KommanderError> {
+  const { request } = call;
+  const { server } = attempt;
+  let outcome: Result | KommanderError | undefined =
+    failure && isOfEarlierRelease(failure) ? earlierRelease(server.url, failure) : failure;
+  if (request.path === undefined)
+    return outcome === undefined || isUnknownOperation(outcome)
+      ? earlierRelease(server.url)
+      : outcome;
+  if (isUnknownOperation(outcome)) outcome = undefined;
+  outcome ??= await exchange(
+    call,
+    attempt,
+    request.path(doubtAgeMs(call, attempt)),
+    request.headers?.(),
+  );
+  const isAlone = call.open.length === 1;
+  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isAlone)) return outcome;
+  attempt.isUnsafe = call.isWrite;
+  return await exchange(call, attempt, request.plainPath());
+}
+
+/** Milliseconds since the first other attempt that may have written; 0 if there is none. */
+function doubtAgeMs<Result>({ open }: Attempts<Result>, attempt: Attempt): number {
+  const first = open[0];
+  return first === undefined || first === attempt ? 0 : first.ageMs();
+}
+
+function limitMsOf<Result>({ caller, restMs }: Attempts<Result>): number {
+  return Math.max(1, Math.min(caller.attemptMs, restMs()));
+}
+
+function needsPlainPath(outcome: unknown): boolean {
+  if (!isKommanderError(outcome) || outcome.mayHaveCommitted) return false;
+  return outcome.code === 'UPGRADE_NEEDED' || outcome.code === 'TOO_MANY_SESSIONS';
+}
+
+async function exchange<Result>(
+  call: Attempts<Result>,
+  attempt: Attempt,
+  path: string,
+  ownHeaders?: Readonly<Record<string, string>>,
+): Promise<Result | KommanderError> {
+  const { caller, request, credentials, signal } = call;
+  const { server } = attempt;
+  const { url } = server;
+  if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
+  const { method, body, key } = request;
+  const limitMs = limitMsOf(call);
+  const headers = { ...ownHeaders, ...credentials };
+  const sending = send(caller.fetch, server, { method, path, headers, body });
+  attempt.hangUp = () => sending.abort(timePassed(limitMs));
+  const cancel = alarm(limitMs, signal, attempt.hangUp);
+  try {
+    const reply = await sending.reply;
+    attempt.isTransferring = true;
+    if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
+      noteHeaders(caller.servers, server, reply.headers);
+    if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
+    const error = errorIn(url, reply.status, await reply.text());
+    return isOfEarlierRelease(error) || request.isUnknown?.(error)
+      ? earlierRelease(url, error)
+      : error;
+  } catch (error) {
+    return noAnswer(url, error);
+  } finally {
+    cancel();
+  }
+}
+
+function earlierRelease(url: string, cause?: KommanderError): KommanderError {
+  const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
+  return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url }, cause });
+}
+
+function isUnknownOperation(outcome: unknown): boolean {
+  return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'op';
+}
+
+/** Every release refuses the parameters that it does not know. Their values were checked here. */
+function isOfEarlierRelease({ code, details: { argument, path } }: KommanderError): boolean {
+  if (code === 'ROUTE_NOT_FOUND') return /^\/v1\/(?:watch|recipes|leases)/.test(String(path));
+  const newer: readonly unknown[] = [
+    'idempotency-age-ms',
+    'consistency',
+    'max-staleness-ms',
+    'ttl-ms',
+    'ttlMs',
+    'lease',
+  ];
+  return code === 'INVALID_ARGUMENT' && newer.includes(argument);
+}

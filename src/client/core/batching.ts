@@ -1,0 +1,256 @@
+// Attempts that begin in one turn of the event loop, for the same server and with the same token,
+// share a request. Each keeps its own outcome, time limit and signal. What to repeat is up to
+// calling.ts.
+
+import { utf8Text } from '../../base/bytes.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { ClientOptions } from '../api.ts';
+import {
+  errorIn,
+  errorOf,
+  type Fields,
+  fieldsIn,
+  noAnswer,
+  strangeAnswer,
+  timePassed,
+} from '../protocol/answers.ts';
+import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
+import { afterTurn, alarm, stopwatch } from './runtime.ts';
+import { type Sending, send } from './sending.ts';
+import { noteLeader, noteRange, type Server, type Servers } from './servers.ts';
+
+/**
+ * The next batch gathers attempts until the previous batch has its first answer, but for at most
+ * this many milliseconds. Otherwise callers that go from one leader to another would break up into
+ * ever smaller batches.
+ */
+export const gateMs = 10;
+/** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
+export const unbatchedMs = 60_000;
+/** Characters of a line of an answer: more than a node ever sends. */
+export const lineCharsMax = 8_388_608;
+/**
+ * With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may
+ * redirect its path to `/v1/kv/`.
+ */
+const refusals: ReadonlySet<number> = new Set([
+  301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
+]);
+
+export interface Batcher extends Pick<ClientOptions, 'fetch'> {
+  readonly servers: Servers;
+  readonly attemptMs: number;
+  /** The batches that still take attempts. Undefined: this client makes none. */
+  readonly gathering: Map<Server, Batch> | undefined;
+}
+
+interface Attempt {
+  readonly operation: Part;
+  readonly credentials: Readonly<Record<string, string>>;
+  readonly limitMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** The fields of a success; undefined if the attempt is to be made in a request of its own. */
+type Result = Fields | KommanderError | undefined;
+
+/** A class, so that V8 allocates it in the young generation, although it waits for an answer. */
+class Member {
+  readonly operation: Part;
+  /** Undefined once it has its result. */
+  done: ((result: Result) => void) | undefined;
+  cancelAlarm: (() => void) | undefined;
+
+  constructor(operation: Part, done: Member['done']) {
+    this.operation = operation;
+    this.done = done;
+  }
+}
+
+interface Batch extends Pick<Attempt, 'credentials'> {
+  readonly server: Server;
+  members: Member[];
+  /** Its operations, of which a group counts as its writes. */
+  count: number;
+  /** An upper bound of the bytes of the request's body. */
+  bytes: number;
+  sending: Sending | undefined;
+}
+
+export function takesBatches({ gathering }: Batcher, { batchRefusalAgeMs }: Server): boolean {
+  return gathering !== undefined && (batchRefusalAgeMs?.() ?? unbatchedMs) >= unbatchedMs;
+}
+
+/** Makes an attempt together with others. @returns a function that gives it up */
+export function joinBatch(
+  batcher: Batcher,
+  server: Server,
+  attempt: Attempt,
+  done: (result: Result) => void,
+): () => void {
+  const { operation, limitMs, signal } = attempt;
+  const batch = batchFor(batcher, server, attempt);
+  const member = new Member(operation, done);
+  const leave = (): void => giveUp(batch, member, limitMs);
+  batch.members.push(member);
+  // Most attempts need only the alarm of their batch.
+  if (signal !== undefined || limitMs < batcher.attemptMs)
+    member.cancelAlarm = alarm(limitMs, signal, leave);
+  return leave;
+}
+
+/** Calls `join` once, at the last moment at which an attempt gets into the server's next batch. */
+export function beforeBatch(server: Server, join: () => void): void {
+  server.joining.add(join);
+  if (server.joining.size === 1) whenGateOpens(server, () => joinAll(server));
+}
+
+function joinAll({ joining }: Server): void {
+  const joins = [...joining];
+  joining.clear();
+  for (const join of joins) join();
+}
+
+function whenGateOpens(server: Server, step: () => void): void {
+  void Promise.resolve(server.batchGate).then(() => afterTurn(step));
+}
+
+function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
+  const writes = operation.op === 'group' ? operation.writes : [operation];
+  let bytes = 1_024;
+  for (const each of writes) bytes += bytesMostOf(each);
+  const open = batcher.gathering?.get(server);
+  if (
+    open !== undefined &&
+    open.credentials.authorization === credentials.authorization &&
+    open.count + writes.length <= batchLimits.operationsMax &&
+    open.bytes + bytes <= batchLimits.bytesMax
+  ) {
+    open.count += writes.length;
+    open.bytes += bytes;
+    return open;
+  }
+  const batch: Batch = {
+    server,
+    credentials,
+    members: [],
+    count: writes.length,
+    bytes,
+    sending: undefined,
+  };
+  batcher.gathering?.set(server, batch);
+  whenGateOpens(server, () => void sendBatch(batcher, batch));
+  return batch;
+}
+
+/** JSON takes up to six bytes for a character of a text, and UTF-8 three for one of JSON. */
+function bytesMostOf(operation: Exclude<Part, { op: 'group' }>): number {
+  if (operation.op === 'recipe') return 3 * JSON.stringify(operation).length;
+  const { key, value = '', valueBase64 = '' } = operation;
+  return 128 + 6 * (key.length + value.length) + valueBase64.length;
+}
+
+/** Never rejects. */
+async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
+  joinAll(batch.server);
+  if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
+  batch.members = batch.members.filter(isWaiting);
+  const isWorthwhile = batch.members.length > 1 || batch.members[0]?.operation.op === 'group';
+  const failure = isWorthwhile ? await exchange(batcher, batch) : undefined;
+  for (const member of batch.members) settle(member, failure);
+}
+
+/** @returns the result of the members for which no outcome has come */
+async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError | undefined> {
+  const { server, credentials, members } = batch;
+  const { attemptMs } = batcher;
+  const { promise, resolve: openGate } = Promise.withResolvers<void>();
+  // Queries that the node holds have no early answer to wait for.
+  if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
+  const cancelGate = alarm(gateMs, undefined, openGate);
+  batch.sending = send(batcher.fetch, server, {
+    method: 'POST',
+    path: '/v1/kv',
+    headers: { 'content-type': 'application/json', ...credentials },
+    body: JSON.stringify(members.map(({ operation }) => operation)),
+    onPiece: byLine((line) => {
+      openGate();
+      takeLine(batcher, batch, line);
+    }),
+  });
+  const cancel = alarm(attemptMs, undefined, () => batch.sending?.abort(timePassed(attemptMs)));
+  try {
+    const reply = await batch.sending.reply;
+    if (reply.ok)
+      return members.some(isWaiting) ? strangeAnswer(server.url, reply.status) : undefined;
+    const error = errorIn(server.url, reply.status, await reply.text());
+    const isOfToken = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
+    if (isOfToken || !refusals.has(reply.status)) return error;
+    server.batchRefusalAgeMs = stopwatch();
+    return undefined;
+  } catch (error) {
+    return noAnswer(server.url, error);
+  } finally {
+    cancel();
+    cancelGate();
+    openGate();
+  }
+}
+
+function byLine(onLine: (line: string) => void): (piece: Uint8Array) => void {
+  let decoder: InstanceType<typeof TextDecoder> | undefined;
+  let begun = '';
+  return (piece) => {
+    // A decoder is much faster if it never has to keep a part of a character.
+    if ((piece.at(-1) ?? 0) > 0x7f) decoder ??= new TextDecoder('utf-8', { ignoreBOM: true });
+    const lines = (decoder?.decode(piece, { stream: true }) ?? utf8Text(piece)).split('\n');
+    lines[0] = begun + lines[0];
+    begun = lines.pop() ?? '';
+    for (const line of lines) onLine(line);
+    if (begun.length > lineCharsMax) throw new Error('a line of its answer has no end');
+  };
+}
+
+function takeLine({ servers }: Batcher, { server, members }: Batch, line: string): void {
+  const { node, leaders = [], outcomes = [] } = fieldsIn(line) as Partial<OutcomeLine>;
+  if (typeof node !== 'string') return;
+  server.nodeId = node;
+  for (const hint of leaders) {
+    noteLeader(servers, hint);
+    noteRange(servers, hint);
+  }
+  for (const outcome of outcomes) {
+    const member = members[outcome.at];
+    if (member === undefined) continue;
+    if ('error' in outcome)
+      settle(member, errorOf({ ...outcome.error }) ?? strangeAnswer(server.url, 200));
+    else settle(member, 'tooLarge' in outcome ? undefined : (outcome as object as Fields));
+  }
+}
+
+function giveUp(
+  { server: { url }, members, sending }: Batch,
+  member: Member,
+  limitMs: number,
+): void {
+  const cause = timePassed(limitMs);
+  const message = `the call has ended before its request to ${url} began; nothing was sent`;
+  settle(
+    member,
+    sending
+      ? noAnswer(url, cause)
+      : new KommanderError(message, { code: 'TRANSPORT_FAILED', details: { url } }),
+  );
+  if (!members.some(isWaiting)) sending?.abort(cause);
+}
+
+function isWaiting({ done }: Member): boolean {
+  return done !== undefined;
+}
+
+function settle(member: Member, result: Result): void {
+  const { done, cancelAlarm } = member;
+  member.done = member.cancelAlarm = undefined;
+  cancelAlarm?.();
+  done?.(result);
+}

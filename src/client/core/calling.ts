@@ -1,0 +1,270 @@
+// One call of the client: its attempts at one server after the other, the pauses between the
+// rounds, and the error with which it ends. An attempt that takes long goes on beside the next one,
+// so a silent server costs little time and a slow one can still answer. An error says
+// `mayHaveCommitted` if any attempt may have, not only the last one.
+
+import { must } from '../../base/assert.ts';
+import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import { httpStatusOf } from '../../base/http-errors.ts';
+import type { CallOptions } from '../api.ts';
+import { aborted, isVerdict } from '../protocol/answers.ts';
+import { checkedToken } from './arguments.ts';
+import { Attempt, type Attempts, type Caller, makeAttempt, type Request } from './attempts.ts';
+import { alarm, jittered, stopwatch } from './runtime.ts';
+import { noteFailure, ranked, type Server } from './servers.ts';
+
+/** The state of a call. It is a class, so that V8 allocates it in the young generation. */
+class Call<Result> implements Attempts<Result> {
+  readonly caller: Caller;
+  readonly request: Request<Result>;
+  readonly isWrite: boolean;
+  readonly credentials: Readonly<Record<string, string>>;
+  readonly signal: AbortSignal | undefined;
+  readonly restMs: () => number;
+  open: readonly Attempt[] = none;
+  /** The result, or an error that no running attempt can change. */
+  final: Result | KommanderError | undefined;
+  /** The most telling error so far. */
+  reason: KommanderError | undefined;
+  /** `reason` forbids further attempts. */
+  isRefused = false;
+  /** An attempt of this round has failed for a reason that time or another node can remove. */
+  hasTransientError = false;
+  round = 0;
+  /** The servers of this round, and how many have had their turn. Empty during a pause. */
+  servers: readonly Server[] = none;
+  askedCount = 0;
+  /** The attempt for which the next one waits. */
+  awaited: Attempt | undefined;
+  /** No further attempt begins. */
+  isExhausted = false;
+  cancelAlarm: (() => void) | undefined;
+  /** Undefined once the call has ended. */
+  resolve: ((result: Result | Promise<Result>) => void) | undefined;
+
+  constructor(caller: Caller, request: Request<Result>, options: CallOptions) {
+    const { signal, timeoutMs = caller.timeoutMs } = options;
+    const { token } = caller;
+    const elapsedMs = stopwatch();
+    this.caller = caller;
+    this.request = request;
+    this.isWrite = request.isWrite ?? (request.method === 'PUT' || request.method === 'DELETE');
+    this.credentials = token ? { authorization: `Bearer ${checkedToken(token)}` } : noCredentials;
+    this.signal = signal;
+    this.restMs = () => timeoutMs - elapsedMs();
+  }
+}
+
+const none: readonly never[] = [];
+const noCredentials = {};
+
+/** Milliseconds without any answer from a server after which the next one is asked too. */
+export const patienceMs = 1_000;
+/**
+ * A larger body may need all of a slow line, so a second attempt is not started beside it so soon.
+ */
+const smallBodyLengthMax = 65_536;
+/**
+ * With more calls under way, silence may come from the client's own load, which further attempts
+ * would multiply.
+ */
+const impatientCallsMax = 64;
+/** An attempt that is aborted sooner says nothing about its server. */
+const hangMsMin = 50;
+
+/** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
+export function callServers<Result>(
+  caller: Caller,
+  request: Request<Result>,
+  options: CallOptions,
+): Promise<Result> {
+  return new Promise((resolve) => {
+    const call = new Call(caller, request, options);
+    call.resolve = resolve;
+    step(call, false);
+  });
+}
+
+/** Milliseconds after a round in which all servers have failed. @param round from 0 */
+export function pauseMsOf(round: number): number {
+  return Math.min(25 * 2 ** round, 1_000);
+}
+
+/**
+ * Takes a call on until it must wait: at its start, when an attempt has ended, and when its alarm
+ * or signal fires. Asynchronous functions in its place would double the CPU time of a batched read.
+ */
+function step<Result>(call: Call<Result>, hasAttemptEnded: boolean): void {
+  call.cancelAlarm?.();
+  call.cancelAlarm = undefined;
+  if (call.final !== undefined) return end(call);
+  let waitMs = call.awaited ? patienceFor(call, call.awaited, hasAttemptEnded) : 0;
+  while (waitMs === 0 && !call.isExhausted) waitMs = goOn(call);
+  if (waitMs === 0 && !call.open.some(isRunning)) end(call);
+  else if (waitMs > 0 && waitMs < Infinity)
+    call.cancelAlarm = alarm(waitMs, call.signal, () => step(call, false));
+}
+
+function end<Result>(call: Call<Result>): void {
+  const { resolve, final } = call;
+  if (resolve === undefined) return;
+  call.resolve = undefined;
+  for (const attempt of call.open) {
+    if (!attempt.isRunning) continue;
+    attempt.isRunning = false;
+    attempt.hangUp?.();
+  }
+  resolve(final === undefined || isKommanderError(final) ? Promise.reject(errorOf(call)) : final);
+}
+
+function errorOf<Result>({ final, signal, reason, isWrite, open }: Call<Result>): KommanderError {
+  if (isKommanderError(final)) return final;
+  const mayHaveCommitted = isWrite && open.length > 0;
+  if (signal?.aborted) return aborted(signal, mayHaveCommitted);
+  return ending(must(reason, 'an attempt has failed'), mayHaveCommitted);
+}
+
+/**
+ * Turns to the next server, or ends the round.
+ * @returns the milliseconds to wait, unless an attempt ends sooner
+ */
+function goOn<Result>(call: Call<Result>): number {
+  const { open, caller, request } = call;
+  call.awaited = undefined;
+  if (call.servers === none) {
+    call.servers = ranked(caller.servers, request.key);
+    call.askedCount = 0;
+    call.hasTransientError = false;
+  }
+  const server = call.servers[call.askedCount];
+  if (isOver(call)) return giveUp(call);
+  if (server === undefined) return endRound(call);
+  if (mustWait(call)) return Infinity;
+  if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
+  call.askedCount += 1;
+  if (open.some((each) => each.isRunning && each.server === server)) return 0;
+  call.awaited = begin(call, server);
+  if (call.servers.length === 1) return Infinity;
+  return request.waitMs || patienceFor(call, call.awaited, false);
+}
+
+/** @returns the pause */
+function endRound<Result>(call: Call<Result>): number {
+  const pauseMs = pauseMsOf(call.round);
+  call.round += 1;
+  call.servers = none;
+  const hasHope = call.hasTransientError || call.open.some(isRunning);
+  // An attempt that the time-out cuts off would make the outcome of a write unknown.
+  return hasHope && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
+}
+
+function giveUp<Result>(call: Call<Result>): 0 {
+  call.isExhausted = true;
+  return 0;
+}
+
+function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
+  return final !== undefined || isRefused || signal?.aborted === true;
+}
+
+/**
+ * A write without an idempotency key must be the only running attempt. So a write that finds no
+ * free session waits until its other attempts have ended.
+ */
+function mustWait<Result>({ open, reason }: Call<Result>): boolean {
+  const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
+  return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
+}
+
+function isRunning(attempt: Attempt): boolean {
+  return attempt.isRunning;
+}
+
+function begin<Result>(call: Call<Result>, server: Server): Attempt {
+  const attempt = new Attempt(server, (call.request.body?.length ?? 0) > smallBodyLengthMax);
+  call.open = call.open.concat(attempt);
+  makeAttempt(call, attempt, (outcome) => {
+    const isLate = call.resolve === undefined;
+    attempt.isRunning = false;
+    // The stream of a watch that comes second must not stay open.
+    if (isLate) return attempt.hangUp?.();
+    takeOutcome(call, attempt, outcome);
+    step(call, true);
+  });
+  return attempt;
+}
+
+/**
+ * The milliseconds for which the next attempt still waits. 0 when this one has ended, its server is
+ * silent, or it has had its share of the call's time.
+ */
+function patienceFor<Result>(call: Call<Result>, attempt: Attempt, hasOtherEnded: boolean): number {
+  if (!attempt.isRunning || isOver(call)) return 0;
+  const { server } = attempt;
+  const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
+  let restMs = 0;
+  if (attempt.shareMs === undefined) {
+    restMs = Math.ceil(call.restMs() / call.servers.length);
+    attempt.shareMs = (call.request.waitMs ?? 0) + restMs;
+  } else if (hasOtherEnded || isBusy || server.heardCount !== attempt.heardCount)
+    restMs = attempt.shareMs - attempt.ageMs();
+  attempt.heardCount = server.heardCount;
+  if (restMs > 0) return Math.min(patienceMs, restMs);
+  if (attempt.ageMs() >= hangMsMin) noteFailure(server);
+  return 0;
+}
+
+function takeOutcome<Result>(
+  call: Call<Result>,
+  attempt: Attempt,
+  outcome: Result | KommanderError,
+): void {
+  const { server } = attempt;
+  if (!isKommanderError(outcome) || isVerdict(outcome)) {
+    server.failure = undefined;
+    call.final = outcome;
+    return;
+  }
+  const mayHaveWritten = call.isWrite && outcome.mayHaveCommitted;
+  if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
+  if (call.signal?.aborted) {
+    // A caller with a short time-out of its own must get past a server that hangs.
+    if (attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0)) noteFailure(server);
+    return;
+  }
+  const isOfServer = isTransient(outcome) || isSilence(outcome);
+  if (isOfServer) noteFailure(server, isSilence(outcome));
+  if (call.isRefused) return;
+  call.hasTransientError ||= isTransient(outcome);
+  call.isRefused =
+    (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') ||
+    (attempt.isUnsafe && mayHaveWritten) ||
+    (call.request.path === undefined && call.open.length === 0);
+  // What a node has said explains more than the silence of another.
+  if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
+    call.reason = outcome;
+  if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
+}
+
+/** Whether no node was heard. */
+function isSilence({ code, details }: KommanderError): boolean {
+  return (code === 'TRANSPORT_FAILED' || code === 'OUTCOME_UNKNOWN') && !('partitionId' in details);
+}
+
+/** Whether time or another node can help. */
+function isTransient({ code, details: { status }, retryable }: KommanderError): boolean {
+  if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
+  // Every node refuses while one is short of memory, and that lasts until somebody acts.
+  if (code === 'MEMORY_FULL') return false;
+  return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
+}
+
+function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
+  if (!mayHaveCommitted) {
+    if (cause.code !== 'OUTCOME_UNKNOWN') return withoutEffect(cause);
+    return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
+  }
+  if (cause.code === 'OUTCOME_UNKNOWN' || cause.code === 'RESULT_UNAVAILABLE') return cause;
+  const message = `an attempt of the write may have committed, and the call ended with ${cause.code} (${cause.message}): repeat it only with the same idempotencyKey, or with ifIndex`;
+  return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
+}

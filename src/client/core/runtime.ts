@@ -1,0 +1,98 @@
+// Time and randomness of the client, from the web platform. Its timers keep a process alive: a
+// caller waits for each of them.
+
+import { timerMsMax } from '../../base/option-table.ts';
+import type { Clock } from '../../recipes/library.ts';
+
+/**
+ * Returns a function for the milliseconds since now. They include a suspension of the machine,
+ * which only the wall clock sees.
+ */
+export function stopwatch(): () => number {
+  const wallMs = Date.now();
+  const monotonicMs = performance.now();
+  return () => Math.ceil(Math.max(Date.now() - wallMs, performance.now() - monotonicMs));
+}
+
+/** Calls `end` after `delayMs` or with `signal`, unless the returned function was called. */
+export function alarm(
+  delayMs: number,
+  signal: AbortSignal | undefined,
+  end: () => void,
+): () => void {
+  const timer = setTimeout(end, signal?.aborted ? 0 : delayMs);
+  signal?.addEventListener('abort', end);
+  return () => {
+    clearTimeout(timer);
+    signal?.removeEventListener('abort', end);
+  };
+}
+
+/** Half to all of `delayMs`, so that clients do not return in step. */
+export function jittered(delayMs: number): number {
+  return (delayMs * (1 + Math.random())) / 2;
+}
+
+/** Resolves after `jittered(delayMs)`, or with `signal`. */
+export function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
+  return sleep(jittered(delayMs), signal);
+}
+
+/** Resolves after `delayMs`, or with `signal`. */
+export function sleep(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    const cancel = alarm(delayMs, signal, () => {
+      cancel();
+      resolve();
+    });
+  });
+}
+
+let lastFetch: unknown;
+let isFetchOfNode = false;
+
+/**
+ * Whether the global `fetch` is that of Node.js. One that a test or a framework has put in its
+ * place must see every call.
+ */
+export function hasFetchOfNode(): boolean {
+  if (globalThis.fetch !== lastFetch) {
+    lastFetch = globalThis.fetch;
+    isFetchOfNode = String(lastFetch).includes('internal/deps/undici');
+  }
+  return isFetchOfNode;
+}
+
+const { setImmediate } = globalThis as { setImmediate?: (callback: () => void) => void };
+
+/**
+ * In Node.js, calls back after all I/O events of this turn, each of which may begin a call.
+ * Elsewhere, after the running code.
+ */
+export function afterTurn(callback: () => void): void {
+  if (setImmediate && hasFetchOfNode()) setImmediate(callback);
+  else queueMicrotask(callback);
+}
+
+/** 128 bits. Pages that are not served securely have no `randomUUID`. */
+export function randomId(): string {
+  return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(16)))).slice(0, 22);
+}
+
+/** The clock of the recipes. */
+export const webClock: Clock = {
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  setTimer(delayMs, callback) {
+    const dueMs = performance.now() + delayMs;
+    // A timer may fire a little early, and a very long one at once.
+    const arm = (restMs: number) => setTimeout(fire, Math.min(Math.ceil(restMs), timerMsMax));
+    const fire = (): void => {
+      if (performance.now() >= dueMs) callback();
+      else timer = arm(dueMs - performance.now());
+    };
+    let timer = arm(delayMs);
+    return { cancel: () => clearTimeout(timer) };
+  },
+  defer: afterTurn,
+};

@@ -1,0 +1,233 @@
+// The HTTP server of one node: its connections, its start and its end. Requests that are being
+// worked on when it closes are answered, and new ones refused. What the API answers is in its
+// groups of routes, who may ask is decided in guard.ts, and the contract is
+// docs/reference/http-api.md.
+
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AddressInfo, Socket } from 'node:net';
+import { formatEndpoint } from '../base/endpoint.ts';
+import {
+  listenAt,
+  openTlsMaterial,
+  parseTarget,
+  RouteServer,
+  type TlsMaterial,
+} from '../net/index.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { Endpoint } from '../ports/transport.ts';
+import { systemClock } from '../time/system-clock.ts';
+import type { Caller } from './caller.ts';
+import { HttpConnections } from './connections.ts';
+import { shareWithOrigins } from './cors.ts';
+import type { Attached, RouteGroup, ServerStart } from './group.ts';
+import { challengeOf, checkHttpListen, HttpGuard, type OptionNames } from './guard.ts';
+import { answerInvalidRequest } from './invalid-requests.ts';
+import { defaultHttpLimits, type HttpLimits } from './limits.ts';
+import { type MountedRoute, Mounts } from './mounts.ts';
+import { certificateCheck, createTlsServer, type HttpTlsOptions } from './tls.ts';
+import type { TokenSource } from './tokens.ts';
+
+export interface HttpApiOptions<Given = unknown> {
+  /** `host:port`; port 0 takes a free one. Absent: only `take` gets requests. */
+  readonly listen?: Endpoint | undefined;
+  /** Besides the operators' routes. */
+  readonly groups: readonly RouteGroup<unknown, Given>[];
+  readonly optionNames: OptionNames;
+  readonly observer?: Observer;
+  readonly limits?: Partial<HttpLimits>;
+  /** Clients need one of these tokens. Absent: they need none. */
+  readonly tokens?: TokenSource | undefined;
+  /** Absent: nothing is encrypted. */
+  readonly tls?: HttpTlsOptions | undefined;
+  /** Allow unauthenticated access from other machines. */
+  readonly insecure?: boolean | undefined;
+  /** Origins of the web pages that may use the API. Absent: none. */
+  readonly origins?: readonly string[] | undefined;
+  /** Read at every request until a node is attached. */
+  readonly start?: ServerStart;
+  /** Times the reports of refusals, and the reading of the token file. */
+  readonly clock?: Clock | undefined;
+}
+
+export interface HttpApi<Given = unknown> {
+  /** Where the API listens; empty if it does not. */
+  readonly endpoint: Endpoint;
+  /**
+   * Begins to serve the node; until then everything but `/healthz` is answered with
+   * SERVER_STARTING.
+   */
+  attach(attached: Attached & Given): void;
+  /** Answers a request that another server has taken. Never rejects. */
+  take(request: IncomingMessage, response: ServerResponse): Promise<void>;
+  /**
+   * Reads other credentials of the same kinds, and returns the function that puts them to use.
+   * @throws INVALID_OPTION
+   */
+  prepare(credentials: Pick<HttpApiOptions, 'tokens' | 'tls'>): Promise<() => void>;
+  /**
+   * Refuses new connections and requests from now on; resolves when pending requests are answered,
+   * or after `waitMs`.
+   */
+  drain(waitMs: number): Promise<void>;
+  /** Closes every connection. Idempotent. */
+  close(): Promise<void>;
+}
+
+type Routes = RouteServer<MountedRoute, Caller>;
+
+/**
+ * Opens the server; it answers SERVER_STARTING until a node is attached.
+ *
+ * @throws TRANSPORT_FAILED the address cannot be bound
+ * @throws INVALID_OPTION `listen` is not an endpoint, or other machines reach it without
+ *   authentication; the tokens or certificates cannot be read
+ */
+export async function openHttpApi<Given>(options: HttpApiOptions<Given>): Promise<HttpApi<Given>> {
+  const { observer = () => {}, clock = systemClock } = options;
+  const isLoopback = checkHttpListen(options);
+  const tls =
+    options.tls &&
+    (await openTlsMaterial(options.tls.files, { mode: options.tls.mode, clock, observer }));
+  try {
+    return await openApi({ ...options, observer, clock, isLoopback }, tls);
+  } catch (error) {
+    tls?.close();
+    throw error;
+  }
+}
+
+async function openApi<Given>(
+  options: HttpApiOptions<Given> & {
+    readonly observer: Observer;
+    readonly clock: Clock;
+    readonly isLoopback: boolean;
+  },
+  tls: TlsMaterial | undefined,
+): Promise<HttpApi<Given>> {
+  const { listen, observer, clock, origins = [] } = options;
+  const limits = { ...defaultHttpLimits, ...options.limits };
+  const mounts = new Mounts(options);
+  const { router } = mounts;
+  const sharing = { origins, pathHeads: mounts.sharedPathHeads };
+  function newGuard(tokens: TokenSource | undefined): HttpGuard {
+    const certificateProblem =
+      options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
+    return new HttpGuard({
+      ...options,
+      sharing,
+      tokens,
+      certificateProblem,
+      audienceOf: (method, path) => router(method, path).route.openTo,
+    });
+  }
+  let guard = newGuard(options.tokens);
+  const routes: Routes = new RouteServer({
+    router,
+    limits,
+    clock,
+    observer,
+    failureEvent: 'http-request-failed',
+    authorize: (request) => guard.check(request as IncomingMessage, parseTarget(request.url).path),
+    answer: (route, context) => mounts.answer(route, context),
+    errorHeaders: (error) =>
+      error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
+  });
+  const take: Take = (request, response, invite) => {
+    if (mounts.isClosing) response.setHeader('connection', 'close');
+    if (origins.length > 0 && shareWithOrigins(sharing, request, response))
+      return Promise.resolve();
+    return routes.take(request, response, invite);
+  };
+  const connections = new HttpConnections(limits.connectionsMax);
+  const server = newServer({ limits, tls, routes, connections, take });
+  let endpoint = '';
+  if (listen !== undefined) {
+    await listenAt(server, { endpoint: listen, option: 'http', observer });
+    const { address, port } = server.address() as AddressInfo;
+    endpoint = formatEndpoint({ host: address, port });
+  }
+
+  async function drain(waitMs: number): Promise<void> {
+    if (!mounts.isClosing) {
+      server.close();
+      for (const response of routes.openResponses)
+        if (!response.headersSent) response.setHeader('connection', 'close');
+    }
+    await Promise.all([mounts.close(), waitMs > 0 && idleWithin(routes, waitMs)]);
+  }
+
+  return {
+    endpoint,
+    attach: (attached) => mounts.attach(attached),
+    take: (request, response) => take(request, response),
+    async prepare(credentials) {
+      const next = newGuard(credentials.tokens);
+      const useCertificates = credentials.tls && (await tls?.prepare(credentials.tls.files));
+      return () => {
+        useCertificates?.();
+        guard.close();
+        guard = next;
+      };
+    },
+    drain,
+    async close() {
+      await drain(0);
+      connections.close();
+      tls?.close();
+      guard.close();
+    },
+  };
+}
+
+type Take = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  invite?: () => void,
+) => Promise<void>;
+
+function newServer(parts: {
+  readonly limits: HttpLimits;
+  readonly tls: TlsMaterial | undefined;
+  readonly routes: Routes;
+  readonly connections: HttpConnections;
+  readonly take: Take;
+}): Server {
+  const { limits, tls, connections, take } = parts;
+  const options = {
+    headersTimeout: limits.headersTimeoutMs,
+    requestTimeout: limits.requestTimeoutMs,
+    keepAliveTimeout: limits.keepAliveTimeoutMs,
+    connectionsCheckingInterval: Math.min(1_000, limits.headersTimeoutMs),
+    noDelay: true,
+  };
+  const server = tls === undefined ? createServer(options) : createTlsServer(tls, options);
+  server.on('connection', (socket) => connections.admit(socket));
+  server.on('request', (request, response) => {
+    connections.noteRequest(request, response);
+    void take(request, response);
+  });
+  // Only the route knows how large a body it takes. A client that is not asked for its body may
+  // send it or not, so its connection cannot be used again.
+  server.on('checkContinue', (request, response) => {
+    const { shouldKeepAlive } = response;
+    response.shouldKeepAlive = false;
+    connections.noteRequest(request, response);
+    void take(request, response, () => {
+      response.shouldKeepAlive = shouldKeepAlive;
+      response.writeContinue();
+    });
+  });
+  server.on('clientError', (error, socket) => answerInvalidRequest(parts, error, socket as Socket));
+  return server;
+}
+
+function idleWithin(routes: Routes, waitMs: number): Promise<void> {
+  return new Promise<void>((resolve) => {
+    const timer = setTimeout(resolve, waitMs);
+    void routes.idle().then(() => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
+}

@@ -1,0 +1,100 @@
+// What the caller of a request may do with keys. The guard decides which routes a token reaches; a
+// route that is open to tokens with prefixes checks here every key that it reads or writes. Names
+// of locks, queues, sequences and elections count as keys.
+
+import { hash } from 'node:crypto';
+import type { KommanderError } from '../base/errors.ts';
+import { shownJson } from '../base/shown-json.ts';
+import type { Access, Prefixes } from './token-lines.ts';
+
+/** One key, or all keys that have the prefix and lie between the bounds. */
+export type Keys =
+  | { readonly key: string }
+  | {
+      readonly prefix?: string | undefined;
+      /** The lower bound, inclusive or not. */
+      readonly from?: string | undefined;
+      /** The upper bound, exclusive. */
+      readonly end?: string | undefined;
+    };
+
+export interface Caller {
+  readonly access: Access;
+  /**
+   * Returns if the caller may read, or write, all of these keys. Call it before any effect. An
+   * answer that lasts long checks again with `(await context.authorize()).check(…)`.
+   *
+   * @throws PERMISSION_DENIED
+   */
+  check(action: keyof Prefixes, keys: Keys): void;
+  /** Returns if the caller may write some keys. @throws PERMISSION_DENIED */
+  checkWriter(): void;
+  /**
+   * The id under which the store keeps an id that the caller has chosen for a write to `key`, such
+   * as an idempotency key. Each prefix has its own ids, so that a caller can neither use up those
+   * of other prefixes nor get their results. They do not depend on the token, which may be replaced
+   * between two attempts.
+   */
+  scoped(id: string, key: string): string;
+}
+
+export const fullCaller: Caller = {
+  access: 'full',
+  check() {},
+  checkWriter() {},
+  scoped: (id) => id,
+};
+
+/** @param refusal makes the error for a sentence, and reports it */
+export function limitedCaller(
+  access: Exclude<Access, 'full'>,
+  refusal: (problem: string) => KommanderError,
+): Caller {
+  const prefixes = access === 'read-only' ? { read: [], write: [] } : access;
+  return {
+    access,
+    check(action, keys) {
+      const granted = prefixes[action];
+      if (granted.some((prefix) => covers(prefix, keys))) return;
+      const only = `only keys that begin with ${granted.map((each) => shownJson(each, 64)).join(' or ')}`;
+      throw refusal(
+        `the token may not ${action} ${keysText(keys)}: it may ${action} ${granted.length > 0 ? only : 'no keys'}`,
+      );
+    },
+    checkWriter() {
+      if (prefixes.write.length === 0) throw refusal('the token may write no keys');
+    },
+    scoped(id, key) {
+      const prefix = prefixes.write.find((each) => key.startsWith(each));
+      // A transaction that only reads has the ids of a prefix that may be read.
+      if (prefix === undefined)
+        return digestOf([prefixes.read.find((each) => key.startsWith(each)), id, 'read']);
+      // Whoever may write all keys shares the ids of full tokens.
+      return prefix === '' ? id : digestOf([prefix, id]);
+    },
+  };
+}
+
+function digestOf(parts: readonly unknown[]): string {
+  return hash('sha256', JSON.stringify(parts), 'base64url');
+}
+
+function covers(granted: string, keys: Keys): boolean {
+  if ('key' in keys) return keys.key.startsWith(granted);
+  const { prefix = '', from, end } = keys;
+  if (prefix.startsWith(granted)) return true;
+  if (from === undefined || end === undefined || !from.startsWith(granted)) return false;
+  return end.startsWith(granted) || end === endOf(granted);
+}
+
+/** The first text after all that have the prefix, where UTF-8 and UTF-16 agree on it. */
+function endOf(prefix: string): string | undefined {
+  const last = prefix.charCodeAt(prefix.length - 1);
+  return last < 0xd7ff ? prefix.slice(0, -1) + String.fromCharCode(last + 1) : undefined;
+}
+
+function keysText(keys: Keys): string {
+  if ('key' in keys) return `the key ${shownJson(keys.key, 64)}`;
+  if ((keys.from ?? keys.end) !== undefined) return 'all keys of this range';
+  return keys.prefix ? `all keys that begin with ${shownJson(keys.prefix, 64)}` : 'all keys';
+}

@@ -1,0 +1,103 @@
+// Which web pages may use the HTTP API (CORS, Fetch standard §3.3): those of the named origins, for
+// the routes that programs use. They authenticate like every client; only the preflight, which
+// browsers send without credentials, is answered before that. CORS only hides answers: where no
+// token is needed, what other pages send has to be refused too.
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { isIP } from 'node:net';
+import { hasBody } from '../net/index.ts';
+
+const preflightHeaders = {
+  'access-control-allow-methods': 'GET, PUT, DELETE',
+  'access-control-allow-headers':
+    'authorization, content-type, idempotency-key, idempotency-sequence, if-match, if-none-match, last-event-id',
+  'access-control-max-age': '600',
+};
+
+/** Which pages may use which routes. */
+export interface Sharing {
+  readonly origins: readonly string[];
+  /** The first two segments of the routes' paths, such as `/v1/kv`. */
+  readonly pathHeads: ReadonlySet<string>;
+}
+
+export function pathHeadOf(target: string): string {
+  return /^\/[^/?]*\/[^/?]*/.exec(target)?.[0] ?? '';
+}
+
+/**
+ * Lets the page that has sent a request read the answer, if it may.
+ * @returns whether it was a preflight, and is answered
+ */
+export function shareWithOrigins(
+  sharing: Sharing,
+  request: IncomingMessage,
+  response: ServerResponse,
+): boolean {
+  const origin = sharingOrigin(sharing, request);
+  if (origin === undefined) return false;
+  response.setHeader('access-control-allow-origin', origin);
+  response.setHeader('access-control-expose-headers', '*');
+  response.setHeader('vary', 'origin');
+  // A request with a body goes to the router, which bounds how much is read from unauthenticated
+  // callers.
+  if (request.method !== 'OPTIONS' || hasBody(request)) return false;
+  response.writeHead(204, preflightHeaders).end();
+  return true;
+}
+
+/** Which web pages a server without tokens trusts. */
+export interface PageRules extends Sharing {
+  /** Being on this machine is all that a caller proves. */
+  readonly trustsLoopback: boolean;
+  /** Whether a host name is one of this machine. */
+  readonly isLocalName: (name: string) => boolean;
+}
+
+/**
+ * Why a request seems to come from a web page that may not make it; undefined for allowed pages and
+ * for programs.
+ */
+export function pageProblem(
+  rules: PageRules,
+  request: IncomingMessage,
+): 'foreign-page' | 'foreign-host' | undefined {
+  if (!isFromBrowser(request) || sharingOrigin(rules, request) !== undefined) return undefined;
+  const { origin, host = '', 'sec-fetch-site': site } = request.headers;
+  if (rules.trustsLoopback && !isKnownHost(rules, host)) return 'foreign-host';
+  if (request.method === 'GET' || request.method === 'HEAD') return undefined;
+  // Browsers name the site only to HTTPS and loopback addresses. Unlike the host, it passes proxies
+  // unchanged.
+  const isOwn =
+    site === undefined
+      ? origin === undefined || URL.parse(origin)?.host === host
+      : site === 'same-origin' || site === 'none';
+  return isOwn ? undefined : 'foreign-page';
+}
+
+function sharingOrigin(
+  { origins, pathHeads }: Sharing,
+  { headers, url = '' }: IncomingMessage,
+): string | undefined {
+  return origins.find((each) => each === headers.origin && pathHeads.has(pathHeadOf(url)));
+}
+
+/**
+ * Over plain HTTP, a page's GET to its own origin is recognised only by `accept-language`, which a
+ * script can change but not remove. The `fetch` of Node.js sends that header too, but with
+ * `sec-fetch-mode` and without `sec-fetch-site`, which no browser does.
+ */
+function isFromBrowser({ headers }: IncomingMessage): boolean {
+  if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
+  return headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined;
+}
+
+/**
+ * The owner of any other name can point it at this machine, and so give a page the origin of the
+ * API (DNS rebinding).
+ */
+function isKnownHost({ origins, isLocalName }: PageRules, host: string): boolean {
+  const name = URL.parse(`http://${host}`)?.hostname ?? '';
+  if (isIP(name.replace(/^\[|\]$/g, '')) !== 0 || /(?:^|\.)localhost$/.test(name)) return true;
+  return origins.some((origin) => URL.parse(origin)?.hostname === name) || isLocalName(name);
+}

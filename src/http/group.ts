@@ -1,0 +1,124 @@
+// What a group of routes is, and what it works with. The port has the operators' group; the
+// key-value store, the recipes and the services of a team each add one, with a state of its own.
+
+import type { LeaderHint, Outcome } from '../client/protocol/batch.ts';
+import type { Answer, BoundedRoute, RouteContext, RouteTable } from '../net/index.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { MachineFactory } from '../ports/state-machine.ts';
+import type { PartitionId, Wal } from '../ports/wal.ts';
+import type { Caller } from './caller.ts';
+import type { CatchUp } from './catch-up.ts';
+import type { Fields } from './fields.ts';
+import type { Audience } from './guard.ts';
+
+/** A running node, as it is given to a port. */
+export interface Attached {
+  readonly node: KommanderNode;
+  /** The option `machines` of the node. */
+  readonly namedMachines: Readonly<Record<string, MachineFactory>>;
+  /** The option `sessionMs` of the node. */
+  readonly sessionMs: number;
+  /** The node's log store. */
+  readonly log: Pick<Wal, 'read'>;
+  readonly catchUp?: CatchUp;
+  /** Of the partitions of `stateMachine`. Absent: that machine does not count its keys. */
+  readonly keyCounts?: KeyCounts;
+}
+
+export interface KeyCounts {
+  /** Of this node's replica. */
+  of(partitionId: PartitionId): number | undefined;
+  /** Asks other nodes where this one has no replica, and leaves out who does not answer. */
+  survey(
+    partitionIds: readonly PartitionId[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<PartitionId, { readonly keyCount: number; readonly stateBytes: number }>>;
+}
+
+/** What all groups of a port share. */
+export interface Served extends Attached {
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Fires when the port begins to close. Answers that last long must end then. */
+  readonly closing: AbortSignal;
+  /** How many waits each request has. A request is known by its signal. @see whileWaiting */
+  readonly waits: Map<AbortSignal, number>;
+  /** What a batch may contain, by the field `op`. */
+  readonly operations: ReadonlyMap<string, BatchOperations>;
+}
+
+/** Routes that belong together. `Given` is what `attach` must get for them besides the node. */
+export interface RouteGroup<State = unknown, Given = unknown> {
+  readonly routes: RouteTable<HttpRoute<State>>;
+  /** A regular expression without groups for each parameter in the paths. */
+  readonly parameters?: Readonly<Record<string, string>>;
+  /** Makes the state that the routes get, once there is a node. */
+  open(served: Served & Given): State;
+  /** The operations that the group adds to batches. */
+  operationsOf?(state: State): BatchOperations;
+  /** Called when the port begins to close, and awaited before the node closes. */
+  close?(state: State): Promise<void> | void;
+}
+
+/** How far the start of a node is. */
+export interface ServerStart {
+  readonly nodeId: string;
+  /** Why the node has no cluster yet; undefined when it does not wait for one. */
+  waitReason: string | undefined;
+  /** The node waits because the cluster knows it with another data directory. */
+  isRefused: boolean;
+}
+
+/** What a route gets of a request. */
+export type HttpContext = RouteContext<Caller>;
+
+export type HttpRoute<State = Served> = (NodeRoute<State> | ServerRoute) & {
+  /**
+   * Absent: the route is for tokens with full access alone. Web pages of the allowed origins may
+   * use the routes for `key-holders`.
+   */
+  readonly openTo?: Audience;
+  /** Such pages may use the route, although it is not for `key-holders` alone. */
+  readonly isForPages?: boolean;
+};
+
+/** A route that needs no node. */
+interface ServerRoute extends BoundedRoute {
+  readonly answerAlways: (context: HttpContext) => Answer | Promise<Answer>;
+}
+
+interface NodeRoute<State> extends BoundedRoute {
+  readonly probe?: 'health' | 'readiness';
+  /** Answers while there is no node yet. Absent: SERVER_STARTING. */
+  readonly answerStarting?: (start: ServerStart, context: RouteContext) => Answer | Promise<Answer>;
+  answer(state: State, context: HttpContext): Answer | Promise<Answer>;
+}
+
+/** What a group of routes adds to batches. */
+export interface BatchOperations {
+  /** The values of the field `op`. */
+  readonly names: readonly string[];
+  /** Called for each batch that has such operations, before any runs. What it throws fails all. */
+  begin(context: HttpContext, body: Uint8Array): BatchRunner;
+}
+
+/** Runs the operations of one group in one batch. */
+export interface BatchRunner {
+  /**
+   * The operation gets no signal, because a listener would cost more than a read. The node's
+   * time-out ends it.
+   */
+  run(fields: Fields, part: BatchPart): Promise<Outcome>;
+  /** The leaders of the partitions that have answered since the last call. */
+  takeLeaders?(): readonly LeaderHint[];
+}
+
+/** One operation of a batch. */
+export interface BatchPart {
+  /** Its position in the request. */
+  readonly at: number;
+  /** How many requests it counts as; at first 1. @see countAs */
+  requestCount: number;
+}

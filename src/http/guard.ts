@@ -1,0 +1,196 @@
+// Authentication of the HTTP API: by token, by certificate, or by both where both are required. It
+// is decided from the head of a request, before anything else is read. Health checks need no
+// credentials.
+
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
+import { KommanderError } from '../base/errors.ts';
+import { usageError } from '../base/usage-error.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { Endpoint } from '../ports/transport.ts';
+import { type Caller, fullCaller, limitedCaller } from './caller.ts';
+import { type PageRules, pageProblem, type Sharing } from './cors.ts';
+import { localNames } from './local-names.ts';
+import { HttpRefusals } from './refusals.ts';
+import type { Access } from './token-lines.ts';
+import { openTokens, type TokenSource, type Tokens } from './tokens.ts';
+
+/**
+ * Paths that need no credentials: supervisors and load balancers have none, and the dashboard must
+ * load before it can ask for a token.
+ */
+const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;
+
+/**
+ * Who may use a route besides tokens with full access: `monitors` are read-only tokens, and
+ * `key-holders` are tokens with prefixes, whose keys the route checks with `context.caller.check`.
+ */
+export type Audience = 'monitors' | 'key-holders' | 'every-token';
+
+/** What was missing or wrong, in `details.reason`. */
+export type CredentialProblem = 'no-token' | 'wrong-token' | 'no-certificate' | 'wrong-certificate';
+
+type RefusalCode = 'NOT_AUTHENTICATED' | 'PERMISSION_DENIED';
+
+/** What messages call the options of a port, in the words of the program that has opened it. */
+export interface OptionNames {
+  readonly listen: string;
+  readonly origins: string;
+  /** The ways to require authentication. */
+  readonly guards: string;
+  readonly insecure: string;
+}
+
+const problemTextsOf = ({ origins }: OptionNames) => ({
+  'no-token': 'the request has no token: send the header "authorization: Bearer TOKEN"',
+  'wrong-token': 'the token of the request is not valid here',
+  'no-certificate': 'the connection has no client certificate',
+  'wrong-certificate': 'the client certificate of the connection is not accepted here',
+  'read-only':
+    'the token is read-only: it shows the state of the cluster, but no keys, and changes nothing',
+  'keys-only': 'the token is limited to keys with certain prefixes, and may not use this route',
+  'foreign-page': `the request comes from a web page of another origin: ${origins} lets pages make calls; behind a proxy, pass the Host header on, or require tokens`,
+  'foreign-host': `a browser may not use this host name for a server without authentication: use localhost or a name of this machine, or name its origin in ${origins}, or require tokens`,
+});
+
+type ProblemTexts = ReturnType<typeof problemTextsOf>;
+
+export interface HttpGuardOptions {
+  /** Only this machine can reach the port. */
+  readonly isLoopback: boolean;
+  readonly sharing: Sharing;
+  readonly optionNames: OptionNames;
+  readonly tokens?: TokenSource | undefined;
+  /**
+   * What is wrong with the certificate of a request's connection. Absent: no certificate is
+   * required.
+   */
+  readonly certificateProblem?:
+    | ((request: IncomingMessage) => CredentialProblem | undefined)
+    | undefined;
+  /** Of the route of a request. @throws ROUTE_NOT_FOUND, METHOD_NOT_ALLOWED */
+  readonly audienceOf: (method: string, path: string) => Audience | undefined;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+/** Authenticates the requests of one server. */
+export class HttpGuard {
+  readonly #tokens: Tokens | undefined;
+  readonly #certificateProblem: NonNullable<HttpGuardOptions['certificateProblem']> | undefined;
+  readonly #audienceOf: HttpGuardOptions['audienceOf'];
+  readonly #pages: PageRules;
+  readonly #problemTexts: ProblemTexts;
+  readonly #refusals: HttpRefusals;
+
+  /** @throws INVALID_OPTION the tokens cannot be read */
+  constructor(options: HttpGuardOptions) {
+    const { isLoopback, sharing, tokens, certificateProblem, clock, observer } = options;
+    this.#pages = {
+      ...sharing,
+      trustsLoopback: isLoopback && !certificateProblem,
+      isLocalName: localNames(clock),
+    };
+    this.#tokens = tokens && openTokens(tokens, { clock, observer });
+    this.#certificateProblem = certificateProblem;
+    this.#audienceOf = options.audienceOf;
+    this.#problemTexts = problemTextsOf(options.optionNames);
+    this.#refusals = new HttpRefusals(clock, observer);
+  }
+
+  /**
+   * Accepts a request, or throws.
+   *
+   * @param path of the request, without its query
+   * @throws NOT_AUTHENTICATED or PERMISSION_DENIED
+   */
+  check(request: IncomingMessage, path: string): Caller {
+    if (openPaths.test(path)) return this.#limited(request, { read: [], write: [] });
+    const problem = this.#certificateProblem?.(request);
+    if (problem !== undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', problem);
+    if (this.#tokens === undefined) {
+      // A browser adds a certificate to the requests of any page, but never a token.
+      const denial = pageProblem(this.#pages, request);
+      if (denial !== undefined) throw this.#refusal(request, 'PERMISSION_DENIED', denial);
+      return fullCaller;
+    }
+    const token = tokenIn(request.headers);
+    const access = this.#tokens.accessOf(token ?? '');
+    if (access === undefined) {
+      const reason = token === undefined ? 'no-token' : 'wrong-token';
+      throw this.#refusal(request, 'NOT_AUTHENTICATED', reason);
+    }
+    if (access === 'full') return fullCaller;
+    const audience = this.#audienceOf(request.method ?? '', path);
+    const isMonitor = access === 'read-only';
+    if (audience !== 'every-token' && audience !== (isMonitor ? 'monitors' : 'key-holders'))
+      throw this.#refusal(request, 'PERMISSION_DENIED', isMonitor ? 'read-only' : 'keys-only');
+    return this.#limited(request, access);
+  }
+
+  close(): void {
+    this.#refusals.close();
+  }
+
+  #limited(request: IncomingMessage, access: Exclude<Access, 'full'>): Caller {
+    return limitedCaller(access, (problem) =>
+      this.#report(request, problem, { code: 'PERMISSION_DENIED', reason: 'foreign-key' }),
+    );
+  }
+
+  #refusal(
+    request: IncomingMessage,
+    code: RefusalCode,
+    reason: keyof ProblemTexts,
+  ): KommanderError {
+    return this.#report(request, this.#problemTexts[reason], { code, reason });
+  }
+
+  #report(
+    request: IncomingMessage,
+    problem: string,
+    { code, reason }: { readonly code: RefusalCode; readonly reason: string },
+  ): KommanderError {
+    this.#refusals.count(request.socket.remoteAddress ?? 'unknown', reason);
+    return new KommanderError(`${problem}; nothing was done`, { code, details: { reason } });
+  }
+}
+
+function tokenIn({ authorization = '' }: IncomingHttpHeaders): string | undefined {
+  return /^bearer +(\S+)$/i.exec(authorization)?.[1];
+}
+
+/** The header `www-authenticate`, which HTTP requires with status 401. */
+export function challengeOf(error: KommanderError): string {
+  const { reason } = error.details;
+  if (reason === 'wrong-token') return 'Bearer realm="kommander", error="invalid_token"';
+  // There is no registered scheme for client certificates.
+  return reason === 'no-token' ? 'Bearer realm="kommander"' : 'Client-Certificate';
+}
+
+/**
+ * Checks that other machines cannot reach the API without authentication.
+ *
+ * @returns whether only this machine can reach it
+ * @throws INVALID_OPTION
+ */
+export function checkHttpListen(options: {
+  /** Absent: a server of the application takes the requests, wherever that listens. */
+  readonly listen?: Endpoint | undefined;
+  readonly tokens?: TokenSource | undefined;
+  readonly tls?: { readonly mode: 'tls' | 'mtls' } | undefined;
+  readonly insecure?: boolean | undefined;
+  readonly optionNames: OptionNames;
+}): boolean {
+  const { listen, tokens, tls, insecure = false, optionNames: names } = options;
+  const isLoopback =
+    listen !== undefined &&
+    isLoopbackHost(parseEndpoint(listen, { option: 'http', portMin: 0 }).host);
+  if (tokens !== undefined || tls?.mode === 'mtls' || insecure || isLoopback) return isLoopback;
+  throw usageError(
+    `${names.listen}: other machines ${listen === undefined ? 'may reach the handler' : `can reach ${listen}`}, and could read and write everything without authentication: ` +
+      `give ${names.guards}; or listen on 127.0.0.1; or give ${names.insecure} if the network is trusted`,
+    { option: 'http', ...(listen !== undefined && { value: listen }) },
+  );
+}

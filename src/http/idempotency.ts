@@ -1,0 +1,93 @@
+// Reads what makes a write safe to repeat: the header `Idempotency-Key`
+// (draft-ietf-httpapi-idempotency-key-header), and our additions to it, a sequence and an age. The
+// node does the rest.
+
+import { createHash } from 'node:crypto';
+import { invalidArgument, KommanderError } from '../base/errors.ts';
+import type { Operation } from '../client/protocol/batch.ts';
+import { parseInteger, type RouteContext } from '../net/index.ts';
+import type { WriteOptions } from '../node/shared/api/calls.ts';
+import type { Caller } from './caller.ts';
+
+/**
+ * Milliseconds for which the node tries a write, the same as without an idempotency key. After
+ * that, another node may do better.
+ */
+export const writeTimeoutMs = 5_000;
+/**
+ * The shortest session: half of it is for the client, and half for the network and the node's own
+ * attempts.
+ */
+export const sessionMsMin: number = 4 * writeTimeoutMs;
+
+const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
+/** A string of RFC 8941 §3.3.3. */
+const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
+/**
+ * A bare key has no space. Two headers arrive joined by a space, and must not be taken for one key.
+ */
+const bareKey = /^[!#-~]{1,255}$/;
+
+/**
+ * The options of a write; none if its request has no key.
+ *
+ * @param age the parameter `idempotency-age-ms`
+ * @throws INVALID_ARGUMENT
+ * @throws SESSION_EXPIRED  the first attempt is so old that it may be forgotten
+ */
+export function parseIdempotency(
+  headers: RouteContext['headers'],
+  age: string | undefined,
+  sessionMs: number,
+): WriteOptions {
+  const given = headers['idempotency-key']?.toString();
+  const name = 'idempotency-sequence';
+  const sequence = parseInteger(name, headers[name]?.toString(), wholeNumbers);
+  const ageMs = parseInteger('idempotency-age-ms', age, wholeNumbers);
+  if (given === undefined) {
+    if (sequence === undefined && ageMs === undefined) return {};
+    const message =
+      'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
+    throw invalidArgument('idempotency-key', message);
+  }
+  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
+}
+
+/** The options of a write, from fields that are checked already. @throws SESSION_EXPIRED */
+export function onceOptions(
+  { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
+  sessionMs: number,
+): WriteOptions {
+  if (idempotencyKey === undefined) return {};
+  if (ageMs !== undefined && ageMs > sessionMs / 2) {
+    throw new KommanderError(
+      `the first attempt is ${ageMs} ms old, more than half of --session-ms, and may be forgotten: read the key to find out whether it took effect`,
+      { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
+    );
+  }
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence };
+}
+
+/** The options of a caller's write to `key`, with the idempotency key that the store knows. */
+export function scopedOptions(caller: Caller, key: string, options: WriteOptions): WriteOptions {
+  const { idempotencyKey } = options;
+  if (idempotencyKey === undefined || caller.access === 'full') return options;
+  return { ...options, idempotencyKey: caller.scoped(idempotencyKey, key) };
+}
+
+function keyIn(header: string): string {
+  const key = bareKey.test(header) ? header : quotedKey.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
+  if (key !== undefined) return key;
+  throw invalidArgument(
+    'idempotency-key',
+    'Idempotency-Key must be given once, as 1 to 255 characters of printable ASCII; in double quotes if it has spaces',
+  );
+}
+
+/** Each step has a receipt of its own, so that concurrent repetitions agree on all of them. */
+export function stepOptions(options: WriteOptions, step: number): WriteOptions {
+  if (options.idempotencyKey === undefined) return options;
+  const hash = createHash('sha256').update(options.idempotencyKey).digest('base64url');
+  // No key of an HTTP client has a tab.
+  return { ...options, idempotencyKey: `${step}\t${hash}` };
+}

@@ -1,0 +1,118 @@
+// The groups of routes of one port: their common table, the state of each from the moment at which
+// there is a node, and the answers before that moment and after the port has begun to close.
+
+import { setMaxListeners } from 'node:events';
+import { assert } from '../base/assert.ts';
+import { KommanderError } from '../base/errors.ts';
+import { type Answer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import { pathHeadOf } from './cors.ts';
+import type {
+  Attached,
+  BatchOperations,
+  HttpContext,
+  HttpRoute,
+  RouteGroup,
+  ServerStart,
+} from './group.ts';
+import { operatorRoutes } from './operators/routes.ts';
+
+interface Mount<Given> {
+  readonly group: RouteGroup<unknown, Given>;
+  /** Absent until there is a node. */
+  state?: unknown;
+}
+
+export type MountedRoute = HttpRoute<unknown> & { readonly mount: { readonly state?: unknown } };
+
+interface MountOptions<Given> {
+  readonly groups: readonly RouteGroup<unknown, Given>[];
+  readonly start?: ServerStart;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+export class Mounts<Given> {
+  readonly router: Router<MountedRoute>;
+  /** @see pathHeadOf */
+  readonly sharedPathHeads: Set<string> = new Set();
+  readonly #options: MountOptions<Given>;
+  readonly #mounts: readonly Mount<Given>[];
+  readonly #closing = new AbortController();
+  #isAttached = false;
+  #closed: Promise<unknown> | undefined;
+
+  constructor(options: MountOptions<Given>) {
+    this.#options = options;
+    // The router tries the routes in this order, and operators call least often.
+    this.#mounts = [...options.groups, operatorRoutes].map((group) => ({ group }));
+    const table: Record<string, MountedRoute> = {};
+    const parameters: Record<string, string> = {};
+    for (const mount of this.#mounts) {
+      for (const [name, pattern] of Object.entries(mount.group.parameters ?? {})) {
+        assert((parameters[name] ?? pattern) === pattern, 'a parameter has one pattern');
+        parameters[name] = pattern;
+      }
+      for (const [request, route] of Object.entries(mount.group.routes)) {
+        assert(table[request] === undefined, 'a route is in one group');
+        table[request] = { ...route, mount };
+        if (route.openTo === 'key-holders' || route.isForPages)
+          this.sharedPathHeads.add(pathHeadOf(request.replace(/^\S+ /, '')));
+      }
+    }
+    this.router = openRouter(table, parameters);
+    // Every answer that lasts long listens.
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  get isClosing(): boolean {
+    return this.#closed !== undefined;
+  }
+
+  attach(attached: Attached & Given): void {
+    const { clock, observer } = this.#options;
+    const operations = new Map<string, BatchOperations>();
+    const closing = this.#closing.signal;
+    const served = { ...attached, clock, observer, closing, operations, waits: new Map() };
+    for (const mount of this.#mounts) {
+      mount.state = mount.group.open(served);
+      const own = mount.group.operationsOf?.(mount.state);
+      if (own !== undefined) for (const name of own.names) operations.set(name, own);
+    }
+    this.#isAttached = true;
+  }
+
+  /** @throws SERVER_STARTING, SERVER_CLOSING, and what the route throws */
+  answer(route: MountedRoute, context: HttpContext): Answer | Promise<Answer> {
+    if ('answerAlways' in route) return route.answerAlways(context);
+    if (this.#isAttached) {
+      if (this.isClosing) throw refusal('SERVER_CLOSING', 'the server is shutting down');
+      return route.answer(route.mount.state, context);
+    }
+    const { start } = this.#options;
+    if (route.probe === 'health') return jsonAnswer(200, { status: 'starting' });
+    if (start !== undefined && route.answerStarting) return route.answerStarting(start, context);
+    const reason = start?.waitReason;
+    if (reason === undefined) throw refusal('SERVER_STARTING', 'the node is restoring its data');
+    const waits = 'the node waits for its cluster';
+    // The reason names nodes and addresses, and a probe needs no authentication.
+    if (route.probe === 'readiness') throw refusal('SERVER_STARTING', waits);
+    throw new KommanderError(`${waits}: ${reason}`, {
+      code: 'SERVER_STARTING',
+      details: { reason },
+    });
+  }
+
+  /** Ends the groups' waits and their work in the background. Idempotent. */
+  close(): Promise<unknown> {
+    this.#closing.abort();
+    const opened = this.#isAttached ? this.#mounts : [];
+    this.#closed ??= Promise.all(opened.map(async ({ group, state }) => group.close?.(state)));
+    return this.#closed;
+  }
+}
+
+function refusal(code: 'SERVER_STARTING' | 'SERVER_CLOSING', reason: string): KommanderError {
+  return new KommanderError(`${reason}; the call had no effect`, { code });
+}

@@ -1,0 +1,67 @@
+// GET /v1/explain and GET /v1/cluster. They answer with 200 whatever they find, also before the
+// server has a node.
+
+import { promisify } from 'node:util';
+import { gzip } from 'node:zlib';
+import {
+  jsonAnswer,
+  parseInteger,
+  parseQuery,
+  type RouteContext,
+  type WholeAnswer,
+} from '../../net/index.ts';
+import type {
+  ClusterOverview,
+  ExplainOptions,
+  Explanation,
+} from '../../node/shared/api/diagnosis.ts';
+import type { HttpRoute } from '../group.ts';
+import { startingFindings } from './starting.ts';
+
+const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
+
+export const explainRoute: HttpRoute = {
+  isForOperators: true,
+  answer: async ({ node }, context) =>
+    jsonAnswer(200, await node.explain(explainOptionsOf(context))),
+  answerStarting(start, context) {
+    explainOptionsOf(context);
+    const { nodeId } = start;
+    const findings = startingFindings(start);
+    return jsonAnswer(200, { nodeId, reportedBy: [nodeId], findings } satisfies Explanation);
+  },
+};
+
+export const clusterRoute: HttpRoute = {
+  isForOperators: true,
+  async answer({ node }, { query, headers }) {
+    parseQuery(query, []);
+    const answer = jsonAnswer(200, await node.overview());
+    return acceptsGzip.test(String(headers['accept-encoding'])) ? compressed(answer) : answer;
+  },
+  answerStarting: (start) =>
+    jsonAnswer(200, {
+      nodeId: start.nodeId,
+      clusterId: undefined,
+      findings: startingFindings(start),
+      nodes: [],
+      partitions: [],
+    } satisfies ClusterOverview),
+};
+
+/** The rows of 10,000 partitions are 2 MB, and the dashboard asks for them again and again. */
+async function compressed({ status, body }: WholeAnswer): Promise<WholeAnswer> {
+  const headers = {
+    'content-type': 'application/json',
+    'content-encoding': 'gzip',
+    vary: 'accept-encoding',
+  };
+  return { status, headers, body: await promisify(gzip)(body, { level: 1 }) };
+}
+
+/** @throws INVALID_ARGUMENT */
+function explainOptionsOf({ query }: RouteContext): ExplainOptions {
+  const { partition, key } = parseQuery(query, ['partition', 'key']);
+  const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
+  return { partitionId: parseInteger('partition', partition, range), key };
+}

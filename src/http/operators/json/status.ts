@@ -1,0 +1,34 @@
+// The answer of `GET /v1/status`, as far as the commands and the demo read it.
+
+import type { MemoryStatus } from '../../../node/shared/api/memory.ts';
+
+/** Nodes of an earlier release do not send the optional fields. */
+export interface StatusJson {
+  readonly node: string;
+  readonly clusterId: string;
+  readonly state: string;
+  readonly roster: readonly {
+    node: string;
+    endpoint: string | null;
+    reachable: boolean;
+    phase?: string;
+  }[];
+  readonly partitions: readonly {
+    readonly partition: number;
+    readonly machine?: string;
+    readonly role: string;
+    readonly term: number;
+    readonly leader: string | null;
+    readonly commitIndex: number;
+    readonly lastApplied: number;
+    readonly lastIndex: number;
+    readonly stopped: string | null;
+    readonly hasReplica?: boolean;
+    readonly stateBytes?: number | null;
+    readonly machineVersion?: number | null;
+  }[];
+  readonly failure?: string | null;
+  readonly nextPartition?: number | null;
+  readonly memory?: MemoryStatus;
+  readonly diskFull: boolean;
+}

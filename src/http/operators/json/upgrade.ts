@@ -1,0 +1,43 @@
+// The answer of `GET /v1/upgrade`, as the commands read it.
+
+import type {
+  FeatureObstacle,
+  FeatureStatus,
+  NodeRelease,
+  RestartVerdict,
+  WayBack,
+} from '../../../node/shared/api/upgrade.ts';
+import type { MachineVersions, VersionObstacle } from '../../../node/shared/api/versions.ts';
+
+export interface NodeJson extends Omit<NodeRelease, 'nodeId' | 'restart'> {
+  readonly node: string;
+  readonly restart: Omit<RestartVerdict, 'partitionIds'> & {
+    readonly partitions: readonly number[];
+  };
+}
+
+export interface FeatureJson extends Omit<FeatureStatus, 'heldBackBy'> {
+  readonly heldBackBy: readonly {
+    readonly node: string;
+    readonly reason: FeatureObstacle['reason'];
+  }[];
+}
+
+export interface MachineJson
+  extends Pick<MachineVersions, 'machine' | 'neededVersion' | 'isBuiltIn'> {
+  readonly nodes: readonly Named<MachineVersions['nodes'][number]>[];
+  readonly versions: readonly {
+    readonly version: number;
+    readonly partitions: readonly number[];
+  }[];
+  readonly heldBackBy: readonly Named<VersionObstacle>[];
+}
+
+type Named<Value> = Omit<Value, 'nodeId'> & { readonly node: string };
+
+export interface UpgradeJson {
+  readonly nodes: readonly NodeJson[];
+  readonly features: readonly FeatureJson[];
+  readonly wayBack: WayBack;
+  readonly machines?: readonly MachineJson[] | undefined;
+}

@@ -1,0 +1,154 @@
+// The routes that show and change the partition map, and the balancer. They check the shape of a
+// body; the node checks its values.
+
+import * as v from 'valibot';
+import { invalidArgument } from '../../base/errors.ts';
+import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
+import type { BalanceStep } from '../../node/shared/api/balance.ts';
+import type { PartitionChange, PartitionInfo } from '../../node/shared/api/map.ts';
+import type { Served } from '../group.ts';
+import { pagePartitions } from '../limits.ts';
+import type {
+  BalanceJson,
+  ChangeJson,
+  MoveJson,
+  PartitionJson,
+  PartitionsJson,
+  PlacementJson,
+} from './json/partitions.ts';
+import { stepsJson } from './node.ts';
+import { optionsOf, someFlag, someNumber } from './options.ts';
+import { surveyMembers } from './partition-survey.ts';
+import { pageOf } from './status.ts';
+
+const changeFields = { plan: someFlag, timeoutMs: someNumber };
+const placementFields = {
+  replicationFactor: someNumber,
+  labels: v.exactOptional(v.array(v.string('a list of texts'), 'a list of texts')),
+  ...changeFields,
+};
+
+export async function getPartitions(
+  { node, keyCounts }: Served,
+  context: RouteContext,
+): Promise<Answer> {
+  const { fromPartition, limit } = pageOf(context, pagePartitions);
+  const status = node.status({ fromPartition: Math.max(1, fromPartition), limit });
+  const { version, keyRouting, partitions, changes } = node.partitionMap();
+  const { state } = status;
+  // A refused node has only the map with which the cluster was formed.
+  const listed = state === 'refused' ? [] : partitions;
+  const page = listed.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
+  const ofKeys = state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
+  const ids = ofKeys.map(({ partitionId }) => partitionId);
+  const [{ members }, sizes] = await Promise.all([
+    surveyMembers(node, status, context.signal),
+    keyCounts?.survey(ids, context.signal),
+  ]);
+  const known = new Set(node.partitionIds());
+  return jsonAnswer(200, {
+    version,
+    keyRouting,
+    partitions: page.map((info) => {
+      const id = info.partitionId;
+      const found = known.has(id) ? members.get(id) : undefined;
+      return {
+        ...partitionJson(info),
+        leader: found && node.leaderOf(id),
+        voters: found?.voters,
+        learners: found?.learners,
+        keys: sizes?.get(id)?.keyCount,
+        bytes: sizes?.get(id)?.stateBytes,
+      };
+    }),
+    changes: changes.map(({ kind, sourceId: source, targetId: target, phase }) => ({
+      kind,
+      source,
+      target,
+      phase,
+    })),
+    nextPartition: status.nextPartition,
+    node: node.nodeId,
+    memory: status.memory,
+    ...(state !== 'running' && { state }),
+  } satisfies PartitionsJson);
+}
+
+export async function createPartition({ node }: Served, context: RouteContext): Promise<Answer> {
+  return changeAnswer(await node.createPartition(await optionsOf(context, placementFields)));
+}
+
+export async function removePartition({ node }: Served, context: RouteContext): Promise<Answer> {
+  const options = await optionsOf(context, changeFields);
+  return changeAnswer(await node.removePartition(Number(context.captured), options));
+}
+
+export async function splitPartition({ node }: Served, context: RouteContext): Promise<Answer> {
+  const at = v.exactOptional(v.union([v.number(), v.string()], 'a hash or a key'));
+  const options = await optionsOf(context, { at, ...changeFields });
+  return changeAnswer(await node.splitPartition(Number(context.captured), options));
+}
+
+export async function mergePartitions({ node }: Served, context: RouteContext): Promise<Answer> {
+  const { source, ...options } = await optionsOf(context, { source: someNumber, ...changeFields });
+  if (source === undefined)
+    throw invalidArgument('body', 'the body must name the partition that ends: {"source": 2}');
+  return changeAnswer(await node.mergePartitions(Number(context.captured), source, options));
+}
+
+export async function placePartition({ node }: Served, context: RouteContext): Promise<Answer> {
+  const partition = Number(context.captured);
+  const { replicationFactor, labels = [], ...options } = await optionsOf(context, placementFields);
+  // The report is fetched first, so that a failure to get it cannot hide a committed change.
+  const report = await node.explainBalance({ signal: context.signal });
+  const placement = { labels, ...(replicationFactor !== undefined && { replicationFactor }) };
+  await node.setPlacement(partition, placement, options);
+  return jsonAnswer(200, {
+    partition,
+    replicationFactor: replicationFactor ?? report.replicationFactor,
+    candidates: report.nodes
+      .filter(
+        (each) => each.state !== 'leaving' && labels.every((label) => each.labels.includes(label)),
+      )
+      .map(({ nodeId }) => nodeId),
+    balancer: report.state,
+  } satisfies PlacementJson);
+}
+
+export async function getBalance({ node }: Served, context: RouteContext): Promise<Answer> {
+  parseQuery(context.query, []);
+  const report = await node.explainBalance({ signal: context.signal });
+  return jsonAnswer(200, {
+    ...report,
+    nodes: report.nodes.map(({ nodeId, ...load }) => ({ node: nodeId, ...load })),
+    recent: report.recent.map(moveJson),
+    next: report.next.map(moveJson),
+  } satisfies BalanceJson);
+}
+
+export async function setBalance({ node }: Served, context: RouteContext): Promise<Answer> {
+  const fields = { replicationFactor: someNumber, paused: someFlag };
+  const { signal, ...settings } = await optionsOf(context, fields);
+  if (Object.keys(settings).length === 0)
+    throw invalidArgument('body', 'the body must have "replicationFactor" or "paused"');
+  await node.setBalance(settings, { signal });
+  return jsonAnswer(200, settings);
+}
+
+function changeAnswer({ kind, partitionId, partitions, voters, steps }: PartitionChange): Answer {
+  return jsonAnswer(200, {
+    kind,
+    partition: partitionId,
+    partitions: partitions.map(partitionJson),
+    voters,
+    steps: stepsJson(steps),
+  } satisfies ChangeJson);
+}
+
+function partitionJson({ partitionId, ...info }: PartitionInfo): PartitionJson {
+  return { partition: partitionId, ...info, ...(info.machine && { range: undefined }) };
+}
+
+function moveJson({ partitionId, ...step }: BalanceStep): MoveJson {
+  return { partition: partitionId, ...step };
+}

@@ -1,0 +1,70 @@
+// The routes that every port has. To add one, add a row, write its function in one of the files
+// that are imported here, and describe it in docs/reference/http-api.md. A route is for tokens with
+// full access alone until `openTo` says otherwise, which test/server/http/prefixes.test.ts checks.
+
+import { runBatch } from '../batch.ts';
+import type { RouteGroup, Served } from '../group.ts';
+import { rebuildReplica, verifyReplicas } from './comparison.ts';
+import { getAccess, getDashboardFile } from './dashboard.ts';
+import { clusterRoute, explainRoute } from './explain.ts';
+import { getLog } from './log.ts';
+import { metricsRoute } from './metrics/route.ts';
+import {
+  changeMembers,
+  getMembers,
+  setMembers,
+  startReadmission,
+  takeBackup,
+  transferLeadership,
+} from './node.ts';
+import {
+  createPartition,
+  getBalance,
+  getPartitions,
+  mergePartitions,
+  placePartition,
+  removePartition,
+  setBalance,
+  splitPartition,
+} from './partitions.ts';
+import { getHealth, getReadiness, getStatus } from './status.ts';
+import { getUpgrade } from './upgrade.ts';
+
+const isForOperators = true;
+
+const routes: RouteGroup<Served>['routes'] = {
+  'POST /v1/batch': { answer: runBatch, openTo: 'key-holders' },
+  'GET /v1/status': { answer: getStatus, isForOperators, openTo: 'every-token', isForPages: true },
+  'GET /v1/explain': { ...explainRoute, openTo: 'monitors' },
+  'GET /v1/cluster': { ...clusterRoute, openTo: 'monitors' },
+  'POST /v1/partitions/{p}/transfer': { answer: transferLeadership, isForOperators },
+  'POST /v1/partitions/{p}/members': { answer: changeMembers, isForOperators },
+  'GET /v1/partitions/{p}/log': { answer: getLog, isForOperators },
+  'GET /v1/partitions': { answer: getPartitions, isForOperators, openTo: 'monitors' },
+  'POST /v1/partitions': { answer: createPartition, isForOperators },
+  'POST /v1/partitions/{p}/remove': { answer: removePartition, isForOperators },
+  'POST /v1/partitions/{p}/split': { answer: splitPartition, isForOperators },
+  'POST /v1/partitions/{p}/merge': { answer: mergePartitions, isForOperators },
+  'POST /v1/partitions/{p}/place': { answer: placePartition, isForOperators },
+  'POST /v1/verify': { answer: verifyReplicas, isForOperators },
+  'POST /v1/partitions/{p}/rebuild': { answer: rebuildReplica, isForOperators },
+  'GET /v1/balance': { answer: getBalance, isForOperators, openTo: 'monitors' },
+  'POST /v1/balance': { answer: setBalance, isForOperators },
+  'GET /v1/upgrade': { answer: getUpgrade, isForOperators, openTo: 'monitors' },
+  'POST /v1/backup': { answer: takeBackup, isForOperators },
+  'GET /v1/members': { answer: getMembers, isForOperators, openTo: 'monitors' },
+  'POST /v1/members': { answer: setMembers, isForOperators },
+  'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
+  'GET /metrics': { ...metricsRoute, openTo: 'monitors' },
+  'GET /healthz': { answer: getHealth, isForOperators, probe: 'health' },
+  'GET /readyz': { answer: getReadiness, isForOperators, probe: 'readiness' },
+  'GET /v1/access': { answerAlways: getAccess, isForOperators, openTo: 'every-token' },
+  'GET /': { answerAlways: getDashboardFile, isForOperators },
+  'GET /dashboard/{file}': { answerAlways: getDashboardFile, isForOperators },
+};
+
+export const operatorRoutes: RouteGroup<Served> = {
+  routes,
+  parameters: { file: '[^/]{1,64}', p: '\\d{1,10}', node: '[^/]{1,192}' },
+  open: (served) => served,
+};

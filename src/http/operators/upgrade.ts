@@ -1,0 +1,34 @@
+// `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes
+// and partitions.
+
+import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
+import type { Served } from '../group.ts';
+import type { UpgradeJson } from './json/upgrade.ts';
+
+export async function getUpgrade({ node }: Served, context: RouteContext): Promise<Answer> {
+  parseQuery(context.query, []);
+  const { nodes, features, wayBack, machines } = await node.upgradeStatus({
+    signal: context.signal,
+  });
+  return jsonAnswer(200, {
+    nodes: nodes.map(({ nodeId, restart: { partitionIds, ...restart }, ...release }) => ({
+      node: nodeId,
+      ...release,
+      restart: { ...restart, partitions: partitionIds },
+    })),
+    features: features.map((feature) => ({
+      ...feature,
+      heldBackBy: feature.heldBackBy.map(({ nodeId, reason }) => ({ node: nodeId, reason })),
+    })),
+    wayBack,
+    machines: machines?.map((each) => ({
+      ...each,
+      nodes: each.nodes.map(({ nodeId, ...code }) => ({ node: nodeId, ...code })),
+      versions: each.versions.map(({ version, partitionIds }) => ({
+        version,
+        partitions: partitionIds,
+      })),
+      heldBackBy: each.heldBackBy.map(({ nodeId, ...why }) => ({ node: nodeId, ...why })),
+    })),
+  } satisfies UpgradeJson);
+}

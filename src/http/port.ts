@@ -1,0 +1,77 @@
+// Opens a node behind its HTTP API, and closes both in order. The API listens first, so that a node
+// that restores its data or waits for its cluster passes liveness probes. At the end it refuses new
+// requests and answers pending ones before the node hands leadership over.
+
+import { must } from '../base/assert.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
+import { nodeOptionTable } from '../node/shared/options.ts';
+import type { Observer } from '../ports/observer.ts';
+import { guardedObserver } from '../ports/observer.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { hasBeenFound } from '../transport/network-transport.ts';
+import type { HttpApi } from './api.ts';
+import { followCatchUp, newCatchUp } from './catch-up.ts';
+import type { Attached, ServerStart } from './group.ts';
+
+/** Milliseconds for pending requests to finish when the port closes. */
+const drainMsMax = 5_000;
+
+export interface NodeBehindPort<Given> {
+  readonly api: HttpApi<Given>;
+  /** What `api` was opened with. It is kept up to date. */
+  readonly start: ServerStart;
+  readonly options: NodeOptions;
+  readonly open: (options: NodeOptions) => Promise<KommanderNode>;
+  /** What the groups of `api` need besides the node. */
+  readonly givenFor: (node: KommanderNode) => Given & Pick<Attached, 'keyCounts'>;
+}
+
+/**
+ * @returns the node, and the function that closes it and the API; that function is idempotent
+ * @throws what `open` throws; the API is closed then
+ */
+export async function openBehindPort<Given>(
+  parts: NodeBehindPort<Given>,
+): Promise<{ readonly node: KommanderNode; readonly close: () => Promise<void> }> {
+  const { api, start, options } = parts;
+  const { clock = systemClock, logger = () => {}, transport, worker } = options;
+  const opening = parts.open({ ...options, logger: notingWaits(logger, start) });
+  const node = await opening.catch(async (error: unknown) => {
+    await api.close();
+    throw error;
+  });
+  const catchUp = newCatchUp(node);
+  // The transport of a node in a worker thread is never opened in this thread.
+  const isFound = (): boolean => worker === true || hasBeenFound(transport);
+  followCatchUp({ node, transport: { isFound }, clock }, catchUp).catch((error: unknown) =>
+    guardedObserver(logger)({ level: 'error', name: 'catch-up-failed', fields: { error } }),
+  );
+  api.attach({
+    node,
+    catchUp,
+    namedMachines: options.machines ?? {},
+    log: { read: must(node._readLog, 'every node of the library reads its log') },
+    sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),
+    ...parts.givenFor(node),
+  });
+  const closeNode = node.close.bind(node);
+  const closeAll = async (): Promise<void> => {
+    await api.drain(drainMsMax);
+    await closeNode().finally(() => api.close());
+  };
+  let closed: Promise<void> | undefined;
+  return { node, close: () => (closed ??= closeAll()) };
+}
+
+/** Until `openNode` resolves, only the node's events tell what the node waits for. */
+function notingWaits(observer: Observer, start: ServerStart): Observer {
+  return (event) => {
+    const { name, fields } = event;
+    if (name === 'join-waits' || name === 'node-refused') start.isRefused = name !== 'join-waits';
+    if (name === 'join-waits') start.waitReason = String(fields.reason);
+    if (name === 'node-refused' && fields.error instanceof Error)
+      start.waitReason = fields.error.message;
+    observer(event);
+  };
+}

@@ -1,0 +1,114 @@
+// Bearer tokens of the HTTP API: reads them and checks requests against them. A file is read again
+// after a second, so that tokens can be changed without a restart. No error or event contains a
+// token.
+
+import { hash, timingSafeEqual } from 'node:crypto';
+import { statSync } from 'node:fs';
+import { assert } from '../base/assert.ts';
+import { messageOf } from '../base/thrown.ts';
+import { writtenAscii } from '../base/written-text.ts';
+import { readWrittenBytes } from '../net/index.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import { type Access, badTokens, parseTokens } from './token-lines.ts';
+
+/** Milliseconds after which the file is read again. */
+const freshMs = 1_000;
+
+/** A file with one token per line, or such lines and what messages call them. */
+export type TokenSource =
+  | { readonly file: string }
+  | { readonly token: string; readonly origin?: string };
+
+/** The tokens that are accepted now. */
+export interface Tokens {
+  /** Undefined for a wrong token. The check takes the same time for every wrong token. */
+  accessOf(token: string): Access | undefined;
+}
+
+/**
+ * The tokens of a source. When a file cannot be read any more, the tokens that were read before
+ * stay valid, and the event `http-tokens-not-read` reports it.
+ *
+ * @throws INVALID_OPTION the file cannot be read, or does not contain valid tokens
+ */
+export function openTokens(
+  source: TokenSource,
+  { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
+): Tokens {
+  function digestsIn(text: string, origin: string): ReadonlyMap<Buffer, Access> {
+    const { grants, warnings } = parseTokens(text, origin);
+    // One event, because the log combines repeated warnings.
+    if (warnings.length > 0)
+      observer({
+        level: 'warn',
+        name: 'http-token-doubtful',
+        fields: { advice: warnings.join('; ') },
+      });
+    return new Map(grants.map(({ token, access }) => [digestOf(token), access]));
+  }
+
+  if ('token' in source) {
+    const digests = digestsIn(source.token, source.origin ?? 'KOMMANDER_HTTP_TOKEN');
+    return { accessOf: (token) => accessAmong(digests, token) };
+  }
+  const { file } = source;
+  let text = readTokenFile(file);
+  let digests = digestsIn(text, file);
+  let readMs = clock.monotonicMs();
+  let isReadable = true;
+
+  function refresh(): void {
+    const nowMs = clock.monotonicMs();
+    if (nowMs - readMs < freshMs) return;
+    readMs = nowMs;
+    try {
+      const now = readTokenFile(file);
+      if (now !== text) digests = digestsIn(now, file);
+      if (now !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
+      text = now;
+      isReadable = true;
+    } catch (error) {
+      if (isReadable) observer({ level: 'error', name: 'http-tokens-not-read', fields: { error } });
+      isReadable = false;
+    }
+  }
+
+  return {
+    accessOf(token) {
+      refresh();
+      return accessAmong(digests, token);
+    },
+  };
+}
+
+/**
+ * The text of a file of tokens.
+ *
+ * @throws INVALID_OPTION
+ */
+export function readTokenFile(file: string): string {
+  try {
+    // A pipe can be read only once; the next read would block.
+    if (statSync(file, { throwIfNoEntry: false })?.isFile() === false)
+      throw new Error('it is not a file');
+    return writtenAscii(readWrittenBytes(file));
+  } catch (cause) {
+    throw badTokens(file, `it cannot be read: ${messageOf(cause)}`, cause);
+  }
+}
+
+/** All digests have the same length, and do not reveal where two tokens differ. */
+function digestOf(token: string): Buffer {
+  return hash('sha256', token, 'buffer');
+}
+
+/** A token that is listed twice has the lesser access. */
+function accessAmong(digests: ReadonlyMap<Buffer, Access>, token: string): Access | undefined {
+  assert(digests.size > 0, 'without tokens every request would be refused');
+  const digest = digestOf(token);
+  let found: Access | undefined;
+  for (const [each, access] of digests)
+    if (timingSafeEqual(each, digest) && found !== 'read-only') found = access;
+  return found;
+}

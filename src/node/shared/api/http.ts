@@ -1,0 +1,37 @@
+// The public types of a node's HTTP port. The folder `src/http` implements them.
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { TlsFiles } from '../../../ports/tls-files.ts';
+
+/** The option `http` of `openNode`. */
+export interface HttpOptions {
+  /**
+   * Where the port listens: `':7101'` on all interfaces, `'127.0.0.1:7101'` on one; port 0 takes a
+   * free one. Without it, only `node.http.handler` gets requests.
+   */
+  readonly listen?: string | undefined;
+  /**
+   * The [tokens](docs/operate/security.md) that callers need: a list, in which limits may follow a
+   * token after a space, or a file with one in each line, which is read again when it changes. A
+   * port that other machines can reach needs `tokens`, `mtls` or `insecure`.
+   */
+  readonly tokens?: readonly string[] | { readonly file: string } | undefined;
+  /** Encrypts the port. With the mode `mtls`, callers need a certificate. */
+  readonly tls?: (TlsFiles & { readonly mode?: 'tls' | 'mtls' }) | undefined;
+  /** The origins of web pages that may make calls, such as `'https://shop.example.com'`. */
+  readonly origins?: readonly string[] | undefined;
+  /** The path under which your own server gives requests to the handler, such as `'/kommander'`. */
+  readonly path?: string | undefined;
+  /** Lets other machines use the port without authentication. */
+  readonly insecure?: boolean | undefined;
+}
+
+export interface NodeHttp {
+  /** Where the port listens, such as `http://127.0.0.1:7101`; undefined without `listen`. */
+  readonly url: string | undefined;
+  /**
+   * Answers a request that your own server has taken, and whose body it has not read. Resolves
+   * when the answer is sent, and never rejects.
+   */
+  readonly handler: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
+}

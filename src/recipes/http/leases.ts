@@ -1,0 +1,187 @@
+// Gets a lock or a job for a caller who renews its lease itself. While the request waits, the node
+// keeps its place in the line. The answer says for how long the caller may count on the lease.
+//
+// Several attempts with one idempotency key get the same lease, and may run at once on different
+// nodes. So each renews the lease before it answers, and none gives back what another may have
+// handed out.
+
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { waitMsMax } from '../../http/limits.ts';
+import { whileWaiting } from '../../http/waits.ts';
+import { ask, ignoreFailure } from '../calls/context.ts';
+import { waitFor } from '../calls/waiting.ts';
+import { expire, type LeaseRequest, release, renew } from '../leases/table.ts';
+import { holder, join, waiting } from '../locks/lock.ts';
+import { size, take } from '../queues/operations.ts';
+import { numberIn, type RecipeRequest, write } from './request.ts';
+
+export interface Granted {
+  readonly token: number;
+  /** Counted from the moment at which the caller sent its request. */
+  readonly heldMs: number;
+}
+
+export interface GrantedJob extends Granted {
+  readonly id: number;
+  readonly attempt: number;
+  readonly value: unknown;
+}
+
+/** A request for a lease. */
+interface Claim extends RecipeRequest {
+  readonly lease: LeaseRequest;
+  readonly waitMs: number;
+  readonly isRepeatable: boolean;
+  readonly arrivedMs: number;
+  /** When the write began from which the replicas count the lease. */
+  renewedMs: number;
+}
+
+/**
+ * @param ownerName the parameter that names the holder
+ * @throws WAIT_TIMEOUT, LEASE_LOST, and as a write
+ */
+export async function acquireLock(request: RecipeRequest, ownerName: string): Promise<Granted> {
+  const claim = claimOf(request, ownerName);
+  const { recipes, name, waitMs } = claim;
+  const joinLine = async (): Promise<number> => {
+    claim.renewedMs = recipes.clock.monotonicMs();
+    const joined = await write(claim, join, { ...claim.lease, mayWait: waitMs > 0 }, claim.once);
+    if (joined === undefined) throw notNow(claim, 'the lock is held');
+    return joined.token;
+  };
+  let token = await joinLine();
+  const isFirst = async (signal: AbortSignal): Promise<true | undefined> => {
+    if (isRenewalDue(claim) && !(await tryRenew(claim, token))) {
+      if (claim.isRepeatable) throw lostBeforeAnswer(token);
+      token = await joinLine();
+    }
+    const asked = { name, ifToken: token };
+    const first = await ask(recipes, holder, asked, { consistency: 'local', signal });
+    return first?.token === token || undefined;
+  };
+  try {
+    if (waitMs > 0 && !(await waitedFor(claim, isFirst))) {
+      if (await tryLeave(claim, token)) throw notNow(claim, 'the lock is held');
+      // Only a renewal tells whether the lease has got the lock, or has ended.
+      if (!(await tryRenew(claim, token))) throw lostBeforeAnswer(token);
+    }
+    return await granted(claim, token);
+  } catch (error) {
+    await giveBack(claim, token);
+    throw error;
+  }
+}
+
+/** @throws WAIT_TIMEOUT, LEASE_LOST, and as a write */
+export async function takeJob(request: RecipeRequest): Promise<GrantedJob> {
+  const claim = claimOf(request, 'owner');
+  const { recipes, name, waitMs, context } = claim;
+  const isReady = async (): Promise<true | undefined> =>
+    (await ask(recipes, size, { name }, { consistency: 'local' })).ready > 0 || undefined;
+  const tryTake = async () => {
+    (await context.authorize()).check('write', { key: name });
+    claim.renewedMs = recipes.clock.monotonicMs();
+    return await write(claim, take, claim.lease, claim.once);
+  };
+  const mustWait = waitMs > 0 && !(await isReady());
+  // An idempotency key stands for one write, so with a key only the look is repeated.
+  if (mustWait && claim.isRepeatable) await waitedFor(claim, isReady);
+  let job = mustWait && !claim.isRepeatable ? undefined : await tryTake();
+  if (waitMs > 0 && !claim.isRepeatable)
+    job ??= await waitedFor(claim, async () => (await isReady()) && tryTake(), `queue ${name}`);
+  if (job === undefined) throw notNow(claim, 'no job is ready');
+  const { id, attempt, json, token } = job;
+  try {
+    return { id, attempt, value: JSON.parse(json) as unknown, ...(await granted(claim, token)) };
+  } catch (error) {
+    await giveBack(claim, token);
+    throw error;
+  }
+}
+
+/** @throws INVALID_ARGUMENT */
+function claimOf(request: RecipeRequest, ownerName: string): Claim {
+  const { name, parameters, context, once, recipes } = request;
+  // A repetition may come from another address, and must be the same write.
+  const isRepeatable = once.idempotencyKey !== undefined;
+  const nodeId = parameters[ownerName] ?? (isRepeatable ? 'http' : context.address() || 'http');
+  if (nodeId === '' || nodeId.length > 256)
+    throw invalidArgument(ownerName, `"${ownerName}" must be 1 to 256 characters`);
+  const leaseMs = numberIn(request, 'lease-ms', { min: 1_000, max: 86_400_000 }) ?? 10_000;
+  const waitMs = numberIn(request, 'wait-ms', { max: waitMsMax }) ?? 0;
+  const arrivedMs = recipes.clock.monotonicMs();
+  const lease = { name, nodeId, leaseMs };
+  return { ...request, lease, waitMs, isRepeatable, arrivedMs, renewedMs: arrivedMs };
+}
+
+/** Resolves with undefined when the time of the request is over. */
+async function waitedFor<Result>(
+  { service, context, recipes, arrivedMs, waitMs }: Claim,
+  attempt: (signal: AbortSignal) => Promise<Result | undefined>,
+  line: string | symbol = Symbol(),
+): Promise<Result | undefined> {
+  const timeoutMs = Math.max(1, arrivedMs + waitMs - recipes.clock.monotonicMs());
+  const patience = { timeoutMs, signal: context.signal, line };
+  try {
+    return await whileWaiting(service, context, () => waitFor(recipes, patience, attempt));
+  } catch (error) {
+    if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
+    return undefined;
+  }
+}
+
+/**
+ * Leaves the line unless the lock has come meanwhile. Another attempt that finds it first in the
+ * line renews the lease before it answers, so `expire` cannot end a lease that was handed out.
+ *
+ * @returns false if the lease holds the lock or has ended
+ */
+async function tryLeave(claim: Claim, token: number): Promise<boolean> {
+  const renewalCount = await ask(claim.recipes, waiting, { name: claim.name, token });
+  if (renewalCount === undefined) return false;
+  if (claim.isRepeatable) await write(claim, expire, { token, renewalCount });
+  return true;
+}
+
+/** @throws LEASE_LOST, ABORTED, NOT_AUTHENTICATED, PERMISSION_DENIED */
+async function granted(claim: Claim, token: number): Promise<Granted> {
+  const { context, name, lease, arrivedMs } = claim;
+  if ((claim.isRepeatable || isRenewalDue(claim)) && !(await tryRenew(claim, token)))
+    throw lostBeforeAnswer(token);
+  (await context.authorize()).check('write', { key: name });
+  if (context.signal.aborted) throw new KommanderError('the caller is gone', { code: 'ABORTED' });
+  // As in `src/recipes/leases/lease.ts`, the last third lets the work stop.
+  return { token, heldMs: Math.floor(claim.renewedMs - arrivedMs + (lease.leaseMs * 2) / 3) };
+}
+
+async function giveBack(claim: Claim, token: number): Promise<void> {
+  if (claim.isRepeatable) return;
+  await write(claim, release, { name: claim.name, token, isUnused: true }).catch(ignoreFailure);
+}
+
+function isRenewalDue({ recipes, renewedMs, lease }: Claim): boolean {
+  return recipes.clock.monotonicMs() - renewedMs >= lease.leaseMs / 4;
+}
+
+async function tryRenew(claim: Claim, token: number): Promise<boolean> {
+  const sentMs = claim.recipes.clock.monotonicMs();
+  const exists = await write(claim, renew, { name: claim.name, token });
+  if (exists) claim.renewedMs = sentMs;
+  return exists;
+}
+
+function lostBeforeAnswer(token: number): KommanderError {
+  const reason = 'it ended before this answer';
+  return new KommanderError(
+    `the lease with token ${token} has ended before this answer; ask again, with a new idempotency key if you gave one`,
+    { code: 'LEASE_LOST', details: { reason } },
+  );
+}
+
+function notNow({ waitMs }: Claim, reason: string): KommanderError {
+  return new KommanderError(`${reason}; ask again, or wait longer with the parameter wait-ms`, {
+    code: 'WAIT_TIMEOUT',
+    details: { timeoutMs: waitMs },
+  });
+}

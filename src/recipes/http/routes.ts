@@ -1,0 +1,151 @@
+// The routes of locks, elections, sequences, queues and schedules, for programs that have nothing
+// but HTTP. The contract is docs/reference/http-recipes.md.
+
+import { errorText } from '../../base/error-text.ts';
+import { invalidArgument, isKommanderError } from '../../base/errors.ts';
+import { keyValueLimits } from '../../client/protocol/limits.ts';
+import { waitMsMax } from '../../http/limits.ts';
+import { whileWaiting } from '../../http/waits.ts';
+import { jsonOf, type RouteTable } from '../../net/index.ts';
+import { type LeaseId, leaseLost, release, renew } from '../leases/table.ts';
+import { type ElectedLeader, electionOf, nextLeader } from '../locks/election.ts';
+import { lockOf } from '../locks/lock.ts';
+import type { Operation } from '../operation.ts';
+import { add } from '../queues/adding.ts';
+import * as queue from '../queues/operations.ts';
+import { queueOf } from '../queues/queue.ts';
+import { reserve, sequenceOf } from '../sequence.ts';
+import { acquireLock, takeJob } from './leases.ts';
+import { checkNumbers } from './numbers.ts';
+import type { RecipeRoute } from './request.ts';
+import { numberIn, querying, type RecipeRequest, required, write, writing } from './request.ts';
+import { listSchedules, removeSchedule, showSchedule } from './schedules.ts';
+
+const leaseNames = ['lease-ms', 'wait-ms'];
+
+// A repeated renewal must renew, so it takes no notice of an idempotency key.
+const renewing = writing(['token'], (request) => onLease({ ...request, once: {} }, renew, {}));
+const releasing = writing(['token'], async (request) => {
+  await write(request, release, leaseIn(request), request.once);
+  return {};
+});
+
+export const recipeRoutes: RouteTable<RecipeRoute> = {
+  'POST /v1/locks/{name}/acquire': writing([...leaseNames, 'owner'], (request) =>
+    acquireLock(request, 'owner'),
+  ),
+  'POST /v1/locks/{name}/renew': renewing,
+  'POST /v1/locks/{name}/release': releasing,
+  'GET /v1/locks/{name}/holder': querying([], async ({ recipes, name, read }) => {
+    const holder = await lockOf(recipes, name).holder(read);
+    return { token: holder?.token ?? 0, owner: holder?.nodeId };
+  }),
+
+  'POST /v1/elections/{name}/campaign': writing([...leaseNames, 'value'], (request) => {
+    required('value', request.parameters.value);
+    return acquireLock(request, 'value');
+  }),
+  'POST /v1/elections/{name}/renew': renewing,
+  'POST /v1/elections/{name}/release': releasing,
+  'GET /v1/elections/{name}/leader': querying(['after', 'wait-ms'], async (request) => {
+    const leader = await observedLeader(request);
+    return { token: leader?.token ?? 0, value: leader?.value };
+  }),
+
+  'POST /v1/sequences/{name}/next': writing(['count'], async (request) => {
+    const count = numberIn(request, 'count', { min: 1 }) ?? 1;
+    return { number: await write(request, reserve, { name: request.name, count }, request.once) };
+  }),
+  'GET /v1/sequences/{name}/last': querying([], async ({ recipes, name, read }) => ({
+    number: await sequenceOf(recipes, name).last(read),
+  })),
+
+  'POST /v1/queues/{name}/push': writing(['delay-ms', 'unique-id', 'attempts', 'backoff-ms'], push),
+  'POST /v1/queues/{name}/take': writing([...leaseNames, 'owner'], takeJob),
+  'POST /v1/queues/{name}/renew': renewing,
+  'POST /v1/queues/{name}/release': releasing,
+  'POST /v1/queues/{name}/done': writing(['token'], (request) =>
+    onLease(request, queue.finish, {}),
+  ),
+  'POST /v1/queues/{name}/fail': writing(['token'], async (request) => {
+    const body = await request.context.readBody(keyValueLimits.valueBytesMax);
+    return await onLease(request, queue.fail, { error: errorText(Buffer.from(body).toString()) });
+  }),
+  'GET /v1/queues/{name}/size': querying([], ({ recipes, name, read }) =>
+    queueOf(recipes, name).counts(read),
+  ),
+  'GET /v1/queues/{name}/failed': querying(['offset', 'limit'], async (request) => {
+    const offset = numberIn(request, 'offset') ?? 0;
+    const limit = numberIn(request, 'limit', { min: 1, max: 1_000 }) ?? 100;
+    const { recipes, name, read } = request;
+    return { jobs: await queueOf(recipes, name).failed({ ...read, offset, limit }) };
+  }),
+  'POST /v1/queues/{name}/retry': writing(['id'], (request) =>
+    onFailed(request, queue.retryFailed),
+  ),
+  'POST /v1/queues/{name}/remove': writing(['id'], (request) =>
+    onFailed(request, queue.removeFailed),
+  ),
+
+  'GET /v1/schedules': listSchedules,
+  'GET /v1/schedules/{name}': querying([], showSchedule),
+  'DELETE /v1/schedules/{name}': writing([], removeSchedule),
+};
+
+function leaseIn(request: RecipeRequest): LeaseId {
+  return { name: request.name, token: required('token', numberIn(request, 'token')) };
+}
+
+/** @throws LEASE_LOST */
+async function onLease<Fields>(
+  request: RecipeRequest,
+  command: Operation<LeaseId & Fields, boolean>,
+  fields: Fields,
+): Promise<object> {
+  const lease = leaseIn(request);
+  if (await write(request, command, { ...lease, ...fields }, request.once)) return {};
+  throw leaseLost(lease.token, 'it has expired or was released, or is not of this name');
+}
+
+async function onFailed(
+  request: RecipeRequest,
+  command: Operation<{ name: string; id: number }, boolean>,
+): Promise<object> {
+  const job = { name: request.name, id: required('id', numberIn(request, 'id')) };
+  return { found: await write(request, command, job, request.once) };
+}
+
+/** With `after`, waits while the leader has that token. */
+async function observedLeader(request: RecipeRequest): Promise<ElectedLeader | undefined> {
+  const { service, context, recipes, name, read } = request;
+  const token = numberIn(request, 'after');
+  const timeoutMs = numberIn(request, 'wait-ms', { min: 1, max: waitMsMax });
+  if (timeoutMs !== undefined) required('after', token);
+  const present = (): Promise<ElectedLeader | undefined> => electionOf(recipes, name).leader(read);
+  const first = await present();
+  if ((first?.token ?? 0) !== token) return first;
+  const patience = { timeoutMs: timeoutMs ?? 30_000, signal: context.signal };
+  const leader = await whileWaiting(service, context, () =>
+    nextLeader(recipes, { name, token }, patience),
+  ).catch((error: unknown) => {
+    if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
+    return present();
+  });
+  (await context.authorize()).check('read', { key: name });
+  return leader;
+}
+
+async function push(request: RecipeRequest): Promise<object> {
+  const { name, parameters, context, once } = request;
+  const settings = {
+    delayMs: numberIn(request, 'delay-ms'),
+    uniqueId: parameters['unique-id'],
+    attempts: numberIn(request, 'attempts'),
+    backoffMs: numberIn(request, 'backoff-ms'),
+  };
+  const body = await context.readBody(keyValueLimits.valueBytesMax, 'job');
+  const value = jsonOf(body);
+  if (value === undefined) throw invalidArgument('body', 'the body must be the JSON of the job');
+  checkNumbers(body);
+  return { id: await write(request, add, { name, value, ...settings }, once) };
+}

@@ -1,0 +1,71 @@
+// The operation `group` of a batch: writes to keys of one partition, which take effect as one list,
+// with one idempotency key. The client names the version of the range that has all the keys. After
+// a split or merge, a repetition only learns whether the group has taken effect.
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { errorFields } from '../../../base/http-errors.ts';
+import type { Group, GroupOutcome } from '../../../client/protocol/batch.ts';
+import type { Caller } from '../../../http/caller.ts';
+import { onceOptions, scopedOptions } from '../../../http/idempotency.ts';
+import type { RoutedCommit } from '../../../index.ts';
+import { commandEntryType, type KeyValueCommand } from '../store/command.ts';
+import { encodeWrite } from '../store/extended-command.ts';
+import { commandOf } from './batch-operations.ts';
+import { versionOf, whenFree } from './calls.ts';
+import { requireLifetimes } from './extended-writes.ts';
+import type { ServedKeys } from './state.ts';
+
+/** `moved`: the group has had no effect, and none of its attempts ever will. */
+export async function writeGroup(
+  store: ServedKeys,
+  caller: Caller,
+  group: Group,
+): Promise<GroupOutcome | { readonly moved: true }> {
+  const { node, sessionMs } = store;
+  const commands = group.writes.map(commandOf);
+  const keys = commands.map(({ key }) => key);
+  for (const key of keys) caller.check('write', { key });
+  const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
+  if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});
+  const freed = whenFree(store, keys);
+  if (freed !== undefined) await freed;
+  checkRange(store, keys, group.rangeVersion);
+  const entries = commands.map((each) => ({ type: commandEntryType, data: encodeWrite(each) }));
+  const once = scopedOptions(caller, keys[0] ?? '', onceOptions(group, sessionMs));
+  const options = { ...once, ifRangeVersion: group.rangeVersion };
+  try {
+    return outcomeOf(commands, await node.route(keys[0] ?? '').replicate(entries, options));
+  } catch (error) {
+    const isFinal = isKommanderError(error, 'PARTITION_MOVED') && 'rangeVersion' in error.details;
+    if (!isFinal) throw error;
+    return { moved: true };
+  }
+}
+
+/**
+ * The keys need no check once the range has a later version, because nothing is written then.
+ * @throws PARTITION_MOVED
+ */
+function checkRange(
+  { node, leaders }: ServedKeys,
+  keys: readonly string[],
+  rangeVersion: number,
+): void {
+  const partitionId = node.partitionOf(keys[0] ?? '');
+  const known = leaders.ranges().get(partitionId)?.rangeVersion ?? 0;
+  if (known > rangeVersion) return;
+  if (known === rangeVersion && keys.every((key) => node.partitionOf(key) === partitionId)) return;
+  throw new KommanderError(
+    `this node knows no range of version ${rangeVersion} with all keys of the group; nothing was written, ask another node, or send the writes one by one`,
+    { code: 'PARTITION_MOVED', details: { partitionId } },
+  );
+}
+
+function outcomeOf(commands: readonly KeyValueCommand[], commit: RoutedCommit): GroupOutcome {
+  const { partitionId, term, timestamp, repeated = false } = commit;
+  const results = commands.map(({ key }, at) => {
+    const version = versionOf(key, { partitionId, result: (commit.result as unknown[])[at] });
+    return typeof version === 'number' ? version : errorFields(version);
+  });
+  return { partition: partitionId, term, timestamp, repeated, results };
+}

@@ -1,0 +1,99 @@
+// Deletes a range of keys in steps. A step is one entry in one partition, and the steps go through
+// the hashes in ascending order, so no split or merge hides a key from them.
+//
+// With an idempotency key, every step has a receipt, which also says where the next step goes. So
+// a late attempt of a request only meets the results of the others, and cannot delete keys that
+// were written after the answer.
+
+import { must } from '../../../base/assert.ts';
+import { encode } from '../../../base/codec.ts';
+import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { stepOptions } from '../../../http/idempotency.ts';
+import type { Owner } from '../../../http/leaders.ts';
+import type { KommanderNode, WriteOptions } from '../../../index.ts';
+import { commandEntryType, hashEnd } from '../store/command.ts';
+import { extendedCommandCodec, type RangeDelete } from '../store/extended-command.ts';
+import { movedThroughout, movesMax } from '../store/key-partitions.ts';
+import type { RangeDeleteResult } from '../store/machine.ts';
+import { requestCodec } from '../store/requests.ts';
+import { requireExtended } from './extended-writes.ts';
+import { withSession } from './own-sessions.ts';
+import type { KeyWriter } from './state.ts';
+
+/** The steps of one request. Those with an idempotency key must end within a client's attempt. */
+export const deleteStepsMax = { repeatable: 32, plain: 4_096 } as const;
+
+export type DeletedRange = Omit<RangeDelete, 'kind' | 'endHash'>;
+
+export interface Deleted {
+  readonly deleted: number;
+  /** The first hash that may still have keys of the range; undefined if none has. */
+  readonly cursor: number | undefined;
+}
+
+/** @throws as `requireExtended` and `replicate` */
+export async function deleteKeys(
+  writer: KeyWriter,
+  { cursor = 0, ...range }: DeletedRange & { readonly cursor?: number | undefined },
+  options: WriteOptions,
+): Promise<Deleted> {
+  const stepsMax = deleteStepsMax[options.idempotencyKey === undefined ? 'plain' : 'repeatable'];
+  // After a split or merge, the entry of a repeated step has another `endHash`.
+  const request = JSON.stringify([range.prefix, range.from, range.before, cursor]);
+  const compared = { _fingerprint: Buffer.from(request) };
+  let [deleted, hash] = [0, cursor];
+  try {
+    for (let step = 0; step < stepsMax && hash < hashEnd; step++) {
+      const result = await withSession(writer, stepOptions(options, step), (once) =>
+        deleteAt(writer, hash, range, { ...once, ...compared }),
+      );
+      deleted += result.count;
+      if (result.after === undefined) hash = must(result.endHash, 'the machine repeats it');
+    }
+  } catch (error) {
+    if (!isKommanderError(error) || deleted === 0) throw error;
+    const { code, details } = error;
+    const message = `${deleted} keys are deleted, and the request can be repeated for the rest; the next step has failed: ${error.message}`;
+    throw new FreeKommanderError(message, { code, details, mayHaveCommitted: true });
+  }
+  return { deleted, cursor: hash < hashEnd ? hash : undefined };
+}
+
+/** A write to a named partition takes effect only while that has the range that the map shows. */
+async function deleteAt(
+  writer: KeyWriter,
+  hash: number,
+  range: DeletedRange,
+  options: WriteOptions,
+): Promise<RangeDeleteResult> {
+  const { node } = writer;
+  for (let moves = 0; moves < movesMax; moves++) {
+    const owner = writer.leaders.ownerOf(hash);
+    const { partitionId, endHash } = owner;
+    const hasMoved = (): boolean =>
+      writer.leaders.ownerOf(hash).rangeVersion !== owner.rangeVersion;
+    try {
+      await requireExtended(writer, partitionId, options);
+      if (hasMoved()) continue;
+      const data = encode(extendedCommandCodec, { kind: 'deleteRange', ...range, endHash });
+      const { result } = await node.replicate(partitionId, commandEntryType, data, options);
+      return result as RangeDeleteResult;
+    } catch (error) {
+      if (isKommanderError(error, 'PARTITION_MOVED')) await awaitMap(node, owner, options);
+      if (!isKommanderError(error) || !hasMoved()) throw error;
+    }
+  }
+  throw movedThroughout(writer.leaders.ownerOf(hash).partitionId);
+}
+
+/** A read waits until the map knows of the split or merge. If it fails, the map tells why. */
+async function awaitMap(
+  node: KommanderNode,
+  { partitionId }: Owner,
+  { signal }: WriteOptions,
+): Promise<void> {
+  const request = encode(requestCodec, { kind: 'keys', prefix: '', after: undefined, limit: 0 });
+  await node.query(partitionId, request, signal && { signal }).catch((error: unknown) => {
+    if (!isKommanderError(error)) throw error;
+  });
+}

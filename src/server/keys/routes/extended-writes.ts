@@ -1,0 +1,176 @@
+// Writes the commands of version 2 of the key-value machine. The first one for a partition makes
+// it switch to that version, which every node must know.
+
+import { decode, encode, flag } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { leaseIdLength } from '../../../client/protocol/lifetimes.ts';
+import type {
+  KommanderNode,
+  PartitionId,
+  RoutedCommit,
+  WaitOptions,
+  WriteOptions,
+} from '../../../index.ts';
+import { leaseNotFound, readLease } from '../leases/calls.ts';
+import { commandEntryType, type Lifetime } from '../store/command.ts';
+import {
+  type ExtendedCommand,
+  extendedCommandCodec,
+  extendedVersion,
+} from '../store/extended-command.ts';
+import { requestCodec } from '../store/requests.ts';
+import type { LeaseState } from '../store/stored-value.ts';
+import type { KeyWriter } from './state.ts';
+
+const statusMsMax = 1_000;
+
+/** It changes nothing, because no lease is granted with this id. */
+const noEffect = encode(extendedCommandCodec, { kind: 'renew', lease: '0'.repeat(leaseIdLength) });
+
+/** An extended command for the partition of `key`, and the lifetimes of its puts. */
+interface Puts {
+  readonly key: string;
+  readonly data: Uint8Array;
+  readonly lifetimes: readonly Lifetime[];
+}
+
+/**
+ * An earlier attempt may have written while its lease still existed. So a write that may be a
+ * repetition is refused only through the log: it writes `noEffect` in its own place, and gets the
+ * result of whichever came first. In a partition that has not switched, no attempt has written, and
+ * none will, because each looks at its leases after the switch.
+ *
+ * @throws as `requireLifetimes` and `replicate`
+ */
+export async function writePuts(
+  writer: KeyWriter,
+  { key, data, lifetimes }: Puts,
+  options: WriteOptions,
+): Promise<RoutedCommit> {
+  const mayBeRepeated = options.idempotencyKey !== undefined;
+  const written = await requireLifetimes(writer, key, lifetimes, options).then(
+    () => data,
+    async (error: unknown) => {
+      const isEnded = isKommanderError(error, 'LEASE_NOT_FOUND');
+      if (isEnded && mayBeRepeated && (await hasSwitched(writer, key, options))) return noEffect;
+      throw error;
+    },
+  );
+  const once = mayBeRepeated ? { ...options, _fingerprint: data } : options;
+  const commit = await writer.node.route(key).replicate(commandEntryType, written, once);
+  if ((commit.result as { readonly outcome: string }).outcome === 'lease') throw leaseNotFound();
+  return commit;
+}
+
+/**
+ * Prepares puts with these lifetimes for the partition of `key`. If a lease ends after this check,
+ * a sweep deletes its keys.
+ *
+ * @throws LEASE_NOT_FOUND, and as `requireExtended` and a read
+ */
+export async function requireLifetimes(
+  writer: KeyWriter,
+  key: string,
+  lifetimes: readonly Lifetime[],
+  { signal }: WaitOptions,
+): Promise<void> {
+  const { node } = writer;
+  const options = signal === undefined ? {} : { signal };
+  const leases = new Set(lifetimes.flatMap((each) => (each.kind === 'lease' ? each.lease : [])));
+  const requireLeases = async (): Promise<void> => {
+    const states = await Promise.all([...leases].map((lease) => findLease(node, lease, options)));
+    if (states.includes(undefined)) throw leaseNotFound();
+  };
+  if (!writer.switched.has(node.partitionOf(key))) {
+    await requireLeases();
+    await requireExtended(writer, node.partitionOf(key), options);
+  }
+  if (leases.size > 0) await requireLeases();
+}
+
+/** Undefined if the lease has ended, or never existed. @throws as a linearizable read */
+export function findLease(
+  node: KommanderNode,
+  lease: string,
+  options: WaitOptions,
+): Promise<LeaseState | undefined> {
+  return readLease(node, lease, options).catch(ofEarlierRelease);
+}
+
+/**
+ * Whether the partition of `key` has version 2. A request that can have no effect without it asks
+ * this first, so that it does not end the way back.
+ *
+ * @throws as a linearizable read
+ */
+export async function hasSwitched(
+  writer: KeyWriter,
+  key: string,
+  { signal }: WaitOptions,
+): Promise<boolean> {
+  const { node } = writer;
+  if (writer.switched.has(node.partitionOf(key))) return true;
+  const request = encode(requestCodec, { kind: 'switched' });
+  const asking = node.route(key).query(request, signal && { signal });
+  const found = await asking.catch(ofEarlierRelease);
+  return found !== undefined && decode(flag, found.answer);
+}
+
+/** Writes to the partition of `key`. @throws as `requireExtended` and `replicate` */
+export async function writeExtended(
+  writer: KeyWriter,
+  key: string,
+  command: ExtendedCommand,
+  options: WriteOptions,
+): Promise<RoutedCommit> {
+  const route = writer.node.route(key);
+  await requireExtended(writer, route.partitionId, options);
+  return await route.replicate(commandEntryType, encode(extendedCommandCodec, command), options);
+}
+
+/** @throws UPGRADE_NEEDED a node runs an earlier release, or keeps the way back; MACHINE_VERSION */
+export async function requireExtended(
+  writer: KeyWriter,
+  partitionId: PartitionId,
+  { signal }: WaitOptions,
+): Promise<void> {
+  const { node } = writer;
+  const { switched } = writer;
+  if (switched.has(partitionId)) return;
+  try {
+    await node.requireVersion(partitionId, extendedVersion, signal && { signal });
+  } catch (error) {
+    const isRefused =
+      isKommanderError(error, 'MACHINE_VERSION') || isKommanderError(error, 'UPGRADE_NEEDED');
+    throw (isRefused && (await upgradeNeeded(node, error))) || error;
+  }
+  switched.add(partitionId);
+}
+
+/** A leader that does not know the query has neither version 2 nor leases. */
+function ofEarlierRelease(error: unknown): undefined {
+  if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
+}
+
+/** The error if only an operator can help. Clients would repeat the other one. */
+async function upgradeNeeded(
+  node: KommanderNode,
+  cause: unknown,
+): Promise<KommanderError | undefined> {
+  const { features } = await node.upgradeStatus({ timeoutMs: statusMsMax });
+  const obstacles = features.find(({ name }) => name === 'services')?.heldBackBy ?? [];
+  const { nodeId: peer, reason } = obstacles.find((each) => each.reason !== 'unheard') ?? {};
+  if (peer === undefined) return undefined;
+  const why =
+    reason === 'hold'
+      ? 'keeps the way back to an earlier release: restart it without --hold-generation'
+      : 'runs an earlier release: upgrade all nodes first';
+  return new KommanderError(
+    `this kind of write is new, and nothing was written; "${peer}" ${why}`,
+    {
+      code: 'UPGRADE_NEEDED',
+      details: { peer },
+      cause,
+    },
+  );
+}

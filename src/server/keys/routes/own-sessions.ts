@@ -1,0 +1,28 @@
+// Sessions of the server, for writes that need an idempotency key although their request has none.
+// Each is reused with a rising sequence, so there are only as many as such writes run at once.
+
+import { writeTimeoutMs } from '../../../http/idempotency.ts';
+import type { WriteOptions } from '../../../index.ts';
+import type { KeyWriter } from './state.ts';
+
+/** Calls `write` with options that have an idempotency key: the given one, or a borrowed one. */
+export async function withSession<Result>(
+  writer: KeyWriter,
+  options: WriteOptions,
+  write: (options: WriteOptions) => Promise<Result>,
+): Promise<Result> {
+  const { node } = writer;
+  if (options.idempotencyKey !== undefined) return await write(options);
+  const idle = writer.idleSessions;
+  // No key of an HTTP client has a tab, and a node draws no timestamp twice.
+  const session = idle.pop() ?? {
+    idempotencyKey: `\t${node.nodeId} ${node.timestamp()}`,
+    sequence: 0,
+  };
+  session.sequence += 1;
+  try {
+    return await write({ timeoutMs: writeTimeoutMs, ...options, ...session });
+  } finally {
+    idle.push(session);
+  }
+}

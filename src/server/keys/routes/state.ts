@@ -1,0 +1,33 @@
+// What the routes of the key-value store keep for one node.
+
+import type { Served } from '../../../http/group.ts';
+import { Leaders } from '../../../http/leaders.ts';
+import type { KommanderNode, PartitionId } from '../../../index.ts';
+import type { KeyValueMachine } from '../store/machine.ts';
+import type { Watches } from '../watch/watches.ts';
+
+/** The parts of the store that exist before its routes. */
+export interface KeyStore {
+  /** The state machine of each of the node's partitions 1 … n. */
+  readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
+  readonly watches: Watches;
+}
+
+/** What the writes through one node share. */
+export interface KeyWriter {
+  readonly node: KommanderNode;
+  readonly leaders: Leaders;
+  /** The keys that a request holds. Each promise resolves when its last holder is done. */
+  readonly heldKeys: Map<string, Promise<unknown>>;
+  /** The partitions that are known to take the commands of version 2. */
+  readonly switched: Set<PartitionId>;
+  /** The server's own sessions that no write uses now. */
+  readonly idleSessions: { idempotencyKey: string; sequence: number }[];
+}
+
+export type ServedKeys = Served & KeyStore & KeyWriter;
+
+export function newKeyWriter(node: KommanderNode): KeyWriter {
+  const leaders = new Leaders(node);
+  return { node, leaders, heldKeys: new Map(), switched: new Set(), idleSessions: [] };
+}

@@ -1,0 +1,160 @@
+// Lists a page of a range with its values, over all partitions. What a page has of one partition
+// comes from one answer, and so from one moment. Each partition is first asked for its share of
+// the page, and only one that has more is asked again; otherwise an export would read every value
+// once for each partition.
+
+import { decode, encode } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { KommanderNode, PartitionId, ReadOptions } from '../../../index.ts';
+import { keyMapOf, movedThroughout, movesMax, visitRanges } from './key-partitions.ts';
+import {
+  answeredEntries,
+  type EntriesAnswer,
+  type EntrySelection,
+  entriesCodec,
+  entryBytes,
+  type KeySelection,
+  type ListedEntry,
+  type ListedKey,
+  requestCodec,
+} from './requests.ts';
+import type { FoundValue } from './stored-value.ts';
+
+/** Hashes do not divide keys quite evenly. */
+const shareFactor = 1.25;
+const spareCount = 8;
+const spareBytes = 2_048;
+
+export type FoundEntry = ListedEntry & { readonly partitionId: PartitionId };
+
+export interface EntryPage {
+  readonly entries: readonly FoundEntry[];
+  /** Whether the range has later keys. */
+  readonly truncated: boolean;
+}
+
+interface Listing {
+  readonly node: Pick<KommanderNode, 'partitionMap' | 'query' | 'leaderOf'>;
+  readonly selection: Omit<EntrySelection, 'bytesMax'>;
+  readonly read: ReadOptions & { readonly signal: AbortSignal };
+}
+
+/** What a machine answers. */
+export function entriesIn(
+  state: {
+    list(selection: KeySelection): readonly ListedKey[];
+    get(key: string): FoundValue | undefined;
+  },
+  selection: EntrySelection,
+): EntriesAnswer {
+  const limit = Math.min(selection.limit, answeredEntries.countMax);
+  const entries: ListedEntry[] = [];
+  let roomBytes = Math.min(selection.bytesMax, answeredEntries.bytesMax);
+  for (const listed of state.list({ ...selection, limit: limit + 1 })) {
+    const entry = selection.hasValues ? { ...listed, ...state.get(listed.key) } : listed;
+    roomBytes -= entryBytes(entry);
+    if (roomBytes < 0 || entries.length === limit) return { entries, next: listed.key };
+    entries.push(entry);
+  }
+  return { entries, next: undefined };
+}
+
+/** @throws PARTITION_MOVED, UPGRADE_NEEDED, and as a read */
+export async function listEntries(
+  node: Listing['node'],
+  selection: Listing['selection'],
+  read: Listing['read'],
+): Promise<EntryPage> {
+  const ranges = (): string =>
+    keyMapOf(node)
+      .partitions.map(
+        ({ partitionId, range, rangeVersion }) => range && [partitionId, rangeVersion],
+      )
+      .join(' ');
+  for (let round = 1; ; round++) {
+    const begun = ranges();
+    const [outcome] = await Promise.allSettled([fillPage({ node, selection, read })]);
+    if (ranges() === begun) {
+      if (outcome.status === 'rejected') throw outcome.reason;
+      return outcome.value;
+    }
+    if (round === movesMax) throw movedThroughout(0);
+  }
+}
+
+/** The page counts only if no range has changed meanwhile. */
+async function fillPage(listing: Listing): Promise<EntryPage> {
+  const { node, selection, read } = listing;
+  const share = shareFactor / keyMapOf(node).partitions.filter(({ range }) => range).length;
+  const shared = {
+    limit: Math.min(selection.limit, Math.ceil(share * selection.limit) + spareCount),
+    bytesMax: Math.min(
+      answeredEntries.bytesMax,
+      Math.ceil(share * answeredEntries.bytesMax) + spareBytes,
+    ),
+  };
+  let entries: FoundEntry[] = [];
+  /** The partitions that have given only a share, with the first key that they have left out. */
+  const nextKeys = new Map<PartitionId, string>();
+  await visitRanges(node, read.signal, async (partitionId) => {
+    const answer = await ask(listing, partitionId, shared);
+    for (const entry of answer.entries) entries.push({ ...entry, partitionId });
+    if (answer.next !== undefined) nextKeys.set(partitionId, answer.next);
+  });
+  /** A key of the range that does not fit into the page. */
+  let end: string | undefined;
+  for (;;) {
+    entries.sort(byKey);
+    const count = fittingCount(entries, selection.limit, end);
+    end = lowest(end, entries[count]?.key);
+    entries.length = count;
+    const [[partitionId, next] = []] = [...nextKeys].sort(([, a], [, b]) => (a < b ? -1 : 1));
+    if (partitionId === undefined || lowest(end, next) === end) break;
+    nextKeys.delete(partitionId);
+    const whole = { before: end ?? selection.before, bytesMax: answeredEntries.bytesMax };
+    const answer = await ask(listing, partitionId, whole);
+    end = lowest(end, answer.next);
+    entries = entries.filter((each) => each.partitionId !== partitionId);
+    for (const entry of answer.entries) entries.push({ ...entry, partitionId });
+  }
+  // Deletes between two answers may have emptied the page, which then has no key to continue after.
+  if (entries.length === 0 && end !== undefined)
+    return await fillPage({ ...listing, selection: { ...selection, from: end } });
+  return { entries, truncated: end !== undefined };
+}
+
+function fittingCount(entries: readonly FoundEntry[], limit: number, end?: string): number {
+  let bytes = 0;
+  const count = entries.findIndex((entry, at) => {
+    bytes += entryBytes(entry);
+    return (
+      at === limit || bytes > answeredEntries.bytesMax || (end !== undefined && entry.key >= end)
+    );
+  });
+  return count < 0 ? entries.length : count;
+}
+
+async function ask(
+  { node, selection, read }: Listing,
+  partitionId: PartitionId,
+  bounds: Partial<EntrySelection> & Pick<EntrySelection, 'bytesMax'>,
+): Promise<EntriesAnswer> {
+  const request = encode(requestCodec, { kind: 'entries', ...selection, ...bounds });
+  try {
+    return decode(entriesCodec, (await node.query(partitionId, request, read)).answer);
+  } catch (cause) {
+    if (!isKommanderError(cause, 'REQUEST_REFUSED')) throw cause;
+    const message = `the leader of partition ${partitionId} runs a release that cannot list values or ranges; upgrade it`;
+    const peer = node.leaderOf(partitionId);
+    throw new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer }, cause });
+  }
+}
+
+function byKey(one: ListedEntry, other: ListedEntry): number {
+  return one.key < other.key ? -1 : 1;
+}
+
+/** Undefined stands for the end of all keys. */
+function lowest(one: string | undefined, other: string | undefined): string | undefined {
+  return one === undefined || (other !== undefined && other < one) ? other : one;
+}

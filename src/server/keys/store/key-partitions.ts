@@ -1,0 +1,85 @@
+// Which partitions belong to the key-value store. The partition of the recipes has a range too, but
+// in a hash space of its own, and it holds no keys.
+
+import { setMaxListeners } from 'node:events';
+import { decode, encode } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { askEach, survey } from '../../../http/operators/partition-survey.ts';
+import type {
+  KommanderNode,
+  LogIndex,
+  PartitionId,
+  PartitionInfo,
+  PartitionMapInfo,
+} from '../../../index.ts';
+import { requestCodec, type StateSize, sizeCodec } from './requests.ts';
+
+/** The node's map, with only the partitions of the key-value store. */
+export function keyMapOf(node: Pick<KommanderNode, 'partitionMap'>): PartitionMapInfo {
+  const map = node.partitionMap();
+  return { ...map, partitions: map.partitions.filter(isOfKeys) };
+}
+
+export function isOfKeys({ machine }: PartitionInfo): boolean {
+  return machine === undefined;
+}
+
+/** Times that a request tries again while splits and merges keep changing the map. */
+export const movesMax = 32;
+
+export function movedThroughout(partitionId: PartitionId): KommanderError {
+  return new KommanderError('partitions were split or merged all through the request; try again', {
+    code: 'PARTITION_MOVED',
+    details: { partitionId },
+  });
+}
+
+/**
+ * Visits the partition of every range. A partition answers for the version of its range in this
+ * node's map. So the visit is complete once every range of one map has answered, and after a split
+ * or merge only the changed ranges are visited again.
+ *
+ * @param signal the one that the calls of `visit` use
+ * @throws PARTITION_MOVED, and what `visit` throws
+ */
+export async function visitRanges(
+  node: Pick<KommanderNode, 'partitionMap'>,
+  signal: AbortSignal,
+  visit: (partitionId: PartitionId) => Promise<void>,
+): Promise<void> {
+  // Each open query adds a listener to the signal, which Node.js would take for a leak.
+  setMaxListeners(0, signal);
+  const askedVersions = new Map<PartitionId, number>();
+  for (let round = 0; ; round++) {
+    const missing = keyMapOf(node).partitions.filter(
+      (each) => each.range && askedVersions.get(each.partitionId) !== each.rangeVersion,
+    );
+    if (missing[0] === undefined) break;
+    if (round === movesMax) throw movedThroughout(missing[0].partitionId);
+    await askEach(missing, async ({ partitionId, rangeVersion }) => {
+      try {
+        await visit(partitionId);
+        askedVersions.set(partitionId, rangeVersion);
+      } catch (error) {
+        if (!isKommanderError(error) || ownsKeys(node, partitionId)) throw error;
+      }
+    });
+  }
+}
+
+function ownsKeys(node: Pick<KommanderNode, 'partitionMap'>, partitionId: PartitionId): boolean {
+  return keyMapOf(node).partitions.some((each) => each.partitionId === partitionId && each.range);
+}
+
+/** The size of each partition, and the index up to which it is applied. */
+export function surveySizes(
+  node: Pick<KommanderNode, 'query'>,
+  partitionIds: readonly PartitionId[],
+  signal: AbortSignal,
+): Promise<Map<PartitionId, StateSize & { readonly index: LogIndex }>> {
+  const request = encode(requestCodec, { kind: 'size' });
+  return survey(partitionIds, signal, async (id, limits) => {
+    const { answer, index } = await node.query(id, request, { ...limits, consistency: 'local' });
+    return { ...decode(sizeCodec, answer), index };
+  });
+}

@@ -1,0 +1,284 @@
+// When the keys of a partition end, and the leases whose ids belong to it. All of it is in a second
+// table beside the keys, so it splits, merges and enters snapshots and digests as they do, and a
+// key without an end takes no room here. docs/internals/stored-formats.md#the-servers-machine lists
+// the records.
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
+import {
+  advanceTime,
+  correctedBeforeMs,
+  type LogTime,
+  mergedTime,
+  mergeJumpMs,
+  stampMsFor,
+  standstillMsMax,
+} from '../../../base/log-time.ts';
+import { leaseIdLength } from '../../../client/protocol/lifetimes.ts';
+import { type Agenda, type KeyRange, type Timestamp, timestampWallMs } from '../../../index.ts';
+import type { Lifetime } from './command.ts';
+import type { Expiry, LeaseState, StoredValue } from './stored-value.ts';
+import { KeyTable, storedOf } from './table/key-table.ts';
+import { stepsPerTurn } from './table/move.ts';
+import { MovingTable } from './table/moving-table.ts';
+import { digestOf } from './table/totals.ts';
+
+/** The first letter of a record's name. `key` and `lease` are subjects, and the others indexes. */
+const kinds = { attachment: 'a', key: 'k', lease: 'l', timer: 't' } as const;
+/** A time in base 36, so that the order of the timers' names is that of their times. */
+const timeLength = 9;
+/** Sorts after the name of every timer. */
+const timersEnd = 'u';
+const noTime: Readonly<LogTime> = { timeMs: 0, leadMs: 0 };
+const noBytes = new Uint8Array(0);
+const mark: StoredValue = { value: noBytes, index: 1, term: 0 };
+
+export class Lifetimes {
+  readonly records = new MovingTable();
+  #time: LogTime = { ...noTime };
+  /**
+   * No timer has an earlier name. Without it, each search during a move would pass over all timers
+   * that have fired.
+   */
+  #firstTimer: string = kinds.timer;
+
+  /** The time matters only to timers. So a partition without any forgets a clock that was wrong. */
+  get time(): LogTime {
+    return this.#firstDueMs() === undefined ? { ...noTime } : { ...this.#time };
+  }
+
+  agenda(): Pick<Agenda, 'dueMs' | 'correctedBeforeMs'> {
+    const dueMs = this.#firstDueMs();
+    if (dueMs === undefined) return { dueMs, correctedBeforeMs: 0 };
+    const time = this.#time;
+    return { dueMs: stampMsFor(time, dueMs), correctedBeforeMs: correctedBeforeMs(time) };
+  }
+
+  /** Undefined for a key that lives until it is deleted. */
+  expiryOf(key: string): Expiry | undefined {
+    const record = this.#find(kinds.key, key);
+    if (record === undefined) return undefined;
+    return record.value.byteLength > 0 ? { leased: true } : { expiresAt: this.#wallMs(record) };
+  }
+
+  /** Undefined if the lease has ended. */
+  leaseOf(lease: string): LeaseState | undefined {
+    const record = this.#find(kinds.lease, lease);
+    return record && { ttlMs: record.term, expiresAt: this.#wallMs(record) };
+  }
+
+  /** Gives a key that is written or deleted this lifetime in place of its former one. */
+  setKey(key: string, lifetime: Lifetime | undefined, timestamp: Timestamp): void {
+    this.#remove(kinds.key, key);
+    if (lifetime === undefined) return;
+    if (lifetime.kind === 'ttl') return this.#setTimed(kinds.key + key, lifetime.ttlMs, timestamp);
+    const records = this.records.writable();
+    records.put(kinds.key + key, { ...mark, value: utf8Bytes(lifetime.lease) });
+    records.put(kinds.attachment + lifetime.lease + key, mark);
+  }
+
+  grant(lease: string, ttlMs: number, timestamp: Timestamp): void {
+    this.#remove(kinds.lease, lease);
+    this.#setTimed(kinds.lease + lease, ttlMs, timestamp);
+  }
+
+  /** A renewal that comes too late ends the lease, as its timer is about to. */
+  renew(lease: string, timestamp: Timestamp): void {
+    const record = this.#find(kinds.lease, lease);
+    if (record === undefined) return;
+    if (record.index <= this.#advance(timestamp)) this.revoke(lease);
+    else this.grant(lease, record.term, timestamp);
+  }
+
+  revoke(lease: string): void {
+    this.#remove(kinds.lease, lease);
+  }
+
+  /**
+   * Takes the first `countMax` timers that are due, and ends the leases among them.
+   * @returns the keys among them, which the caller deletes
+   */
+  takeDue(timestamp: Timestamp, countMax: number): string[] {
+    const end = timerName(this.#advance(timestamp) + 1, '');
+    return this.#names(this.#firstTimer, end, countMax).flatMap((name) => {
+      const subject = routingKeyOf(name);
+      if (name[1 + timeLength] === kinds.key) return [subject];
+      this.revoke(subject);
+      return [];
+    });
+  }
+
+  /** The first keys of this partition that are attached to a lease. */
+  keysOf(lease: string, countMax: number): string[] {
+    const from = kinds.attachment + lease;
+    return this.#names(from, afterLease(lease), countMax).map(routingKeyOf);
+  }
+
+  /** The first leases after `after` that have keys in this partition; none during a move. */
+  attachedLeases(after: string | undefined, countMax: number): string[] {
+    const leases: string[] = [];
+    const { state } = this.records;
+    if (this.#isUnused || !(state instanceof KeyTable)) return leases;
+    for (let last = after; leases.length < countMax; leases.push(last)) {
+      const { key } = state.cursor(last === undefined ? kinds.attachment : afterLease(last));
+      if (key?.[0] !== kinds.attachment) break;
+      last = key.slice(1, 1 + leaseIdLength);
+    }
+    return leases;
+  }
+
+  /** Empty if there are no records, so that such a partition has the digest of earlier releases. */
+  digest(): Uint8Array | Promise<Uint8Array> {
+    const { timeMs, leadMs } = this.time;
+    return this.records.whenWhole(({ totals }) =>
+      totals.keyCount === 0
+        ? noBytes
+        : Buffer.concat([digestOf(totals), utf8Bytes(`${timeMs} ${leadMs}`)]),
+    );
+  }
+
+  adopt(table: KeyTable, time: LogTime): void {
+    this.records.adopt(table);
+    this.#time = { ...time };
+    this.#firstTimer = kinds.timer;
+  }
+
+  /**
+   * Takes the records of the keys and leases in `range` from another partition. No move may be
+   * under way, and `table` must not change meanwhile.
+   */
+  async replace(range: KeyRange, table: KeyTable, time: LogTime = noTime): Promise<void> {
+    const own = this.time;
+    const inside = await postponed(table, time, own);
+    const outside = await postponed(this.records.table, own, time);
+    if (outside !== undefined) this.records.adopt(outside);
+    this.records.replace(recordRange(range), inside ?? table);
+    inside?.abandon();
+    this.#time = joinedTime(own, time);
+    this.#firstTimer = kinds.timer;
+  }
+
+  #advance(timestamp: Timestamp): number {
+    const stampMs = timestampWallMs(timestamp);
+    if (stampMs < this.#time.timeMs) this.#time = this.time;
+    return advanceTime(this.#time, stampMs);
+  }
+
+  #wallMs({ index: dueMs }: StoredValue): number {
+    return stampMsFor({ ...this.#time, timeMs: 0 }, dueMs);
+  }
+
+  #setTimed(subject: string, ttlMs: number, timestamp: Timestamp): void {
+    const dueMs = this.#advance(timestamp) + ttlMs;
+    const name = putTimed(this.records.writable(), subject, dueMs, ttlMs);
+    if (name < this.#firstTimer) this.#firstTimer = name;
+  }
+
+  /** Most partitions have no records, and must not pay for a search. */
+  get #isUnused(): boolean {
+    const { state } = this.records;
+    return state instanceof KeyTable && state.totals.keyCount === 0;
+  }
+
+  #find(kind: string, id: string): StoredValue | undefined {
+    const place = this.#isUnused ? undefined : this.records.state.find(kind + id);
+    return place && storedOf(place);
+  }
+
+  #remove(kind: string, id: string): void {
+    const record = this.#find(kind, id);
+    if (record === undefined) return;
+    const { value: lease, index: dueMs } = record;
+    const records = this.records.writable();
+    records.remove(kind + id);
+    records.remove(
+      lease.byteLength > 0 ? kinds.attachment + utf8Text(lease) + id : timerName(dueMs, kind + id),
+    );
+  }
+
+  #firstDueMs(): number | undefined {
+    const [first] = this.#names(this.#firstTimer, timersEnd, 1);
+    this.#firstTimer = first ?? timersEnd;
+    return first === undefined ? undefined : Number.parseInt(first.slice(1, 1 + timeLength), 36);
+  }
+
+  #names(from: string, end: string, countMax: number): string[] {
+    const names: string[] = [];
+    if (this.#isUnused) return names;
+    this.records.state.scan(from, (name) => name < end && names.push(name) < countMax);
+    return names;
+  }
+}
+
+/** The records of the keys and leases in a range. */
+export function recordRange(range: Pick<KeyRange, 'has'>): Pick<KeyRange, 'has'> {
+  return { has: (name) => range.has(routingKeyOf(name as string)) };
+}
+
+/**
+ * The time after a merge. The later of the two may be standing still ahead of clocks that were set
+ * back, and would end the other side's keys early. So the earlier one counts, as far as that can
+ * be the reason. If it is only old, the next entry brings it up to date.
+ */
+function joinedTime(one: LogTime, other: LogTime): LogTime {
+  const merged = mergedTime(one, other);
+  const earlierMs = Math.min(one.timeMs, other.timeMs);
+  if (earlierMs === 0 || merged.leadMs > 0) return merged;
+  return { ...merged, timeMs: Math.max(earlierMs, merged.timeMs - standstillMsMax) };
+}
+
+/**
+ * If a merge moves the time of a table ahead, a copy whose timers are later by as much. Otherwise a
+ * clock that was wrong long ago would end all of them at once.
+ */
+async function postponed(
+  table: KeyTable,
+  time: LogTime,
+  other: LogTime,
+): Promise<KeyTable | undefined> {
+  const jumpMs = time.timeMs === 0 ? 0 : mergeJumpMs(time, other);
+  if (jumpMs === 0) return undefined;
+  const copy = new KeyTable();
+  const cursor = table.cursor('');
+  for (let name = cursor.key, count = 1; name !== undefined; name = cursor.key, count++) {
+    const record = storedOf(cursor);
+    const isTimed = name[0] !== kinds.attachment && record.value.byteLength === 0;
+    if (!isTimed) copy.put(name, record);
+    else if (name[0] !== kinds.timer) putTimed(copy, name, record.index + jumpMs, record.term);
+    cursor.skip(1);
+    if (count % stepsPerTurn === 0) await nextTurn();
+  }
+  return copy;
+}
+
+/** @returns the name of the subject's timer */
+function putTimed(
+  records: Pick<KeyTable, 'put'>,
+  subject: string,
+  dueMs: number,
+  ttlMs: number,
+): string {
+  const name = timerName(dueMs, subject);
+  records.put(subject, { value: noBytes, index: dueMs, term: ttlMs });
+  records.put(name, mark);
+  return name;
+}
+
+/** The key or the id of a lease, by which a record belongs to a partition. */
+function routingKeyOf(name: string): string {
+  if (name[0] === kinds.attachment) return name.slice(1 + leaseIdLength);
+  return name.slice(name[0] === kinds.timer ? 2 + timeLength : 1);
+}
+
+function timerName(dueMs: number, subject: string): string {
+  return kinds.timer + dueMs.toString(36).padStart(timeLength, '0') + subject;
+}
+
+/** After the attachments of this lease, and not after those of the next one. */
+function afterLease(lease: string): string {
+  return (
+    kinds.attachment +
+    lease.slice(0, -1) +
+    String.fromCharCode(lease.charCodeAt(lease.length - 1) + 1)
+  );
+}

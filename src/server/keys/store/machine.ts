@@ -1,0 +1,523 @@
+// The key-value state machine: one per partition, the same on every replica. It applies commands in
+// log order and answers reads from memory. The index of a key's last write is its version:
+// conditions compare it. Whether a read is linearizable is decided by the caller (`node.read`
+// first), not here.
+
+import { assert } from '../../../base/assert.ts';
+import { decode, encode, encodeShared, flag } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import {
+  type Agenda,
+  type CommittedEntry,
+  type KeyRange,
+  type LogIndex,
+  type MemoryUse,
+  type SnapshotBytes,
+  type SnapshotData,
+  type StateMachine,
+  serviceStepOf,
+} from '../../../index.ts';
+import {
+  commandEntryType,
+  decodeCommand,
+  type KeyValueCommand,
+  type PutCommand,
+} from './command.ts';
+import { entriesIn } from './entry-listing.ts';
+import {
+  decodeExtended,
+  type ExtendedCommand,
+  entryChangesMax,
+  extendedVersion,
+  isExtended,
+  isFreeing,
+  keysOf,
+  type LeaseCommand,
+} from './extended-command.ts';
+import { Lifetimes, recordRange } from './lifetimes.ts';
+import { decodeQuery, encodeAnswer } from './query.ts';
+import {
+  answeredKeysMax,
+  entriesCodec,
+  type KeySelection,
+  keysCodec,
+  type ListedKey,
+  leasesCodec,
+  requestCodec,
+  requestFormat,
+  sizeCodec,
+  valueCodec,
+} from './requests.ts';
+import { readState, type StateHead, stateSnapshot } from './snapshot.ts';
+import type { FoundValue, LeaseState } from './stored-value.ts';
+import { fieldsOf, KeyTable, storedOf, versionOf } from './table/key-table.ts';
+import { MovingTable } from './table/moving-table.ts';
+import { highestVersion, sampleKeys } from './table/surveys.ts';
+import { digestOf } from './table/totals.ts';
+import { planTransaction, type TransactionResult } from './transaction.ts';
+import { type Change, watchFormat } from './watch-queries.ts';
+
+/**
+ * A state of more bytes is dropped before a restore begins, so that the old and the new state need
+ * not fit into memory together.
+ */
+export const keptBytesMax = 1_048_576;
+
+/** What `apply` returns for a command. */
+export type KeyValueResult =
+  /** It took effect; `index` is the command's version. */
+  | { readonly outcome: 'applied'; readonly index: LogIndex }
+  /**
+   * The condition did not hold: `presentIndex` is the index of the key's last write, 0 when there
+   * is no such key.
+   */
+  | { readonly outcome: 'conditionFailed'; readonly presentIndex: LogIndex }
+  /** A delete of a key that does not exist. */
+  | { readonly outcome: 'notFound' };
+
+/** What `apply` returns for the delete of a range, or of the keys of a lease. */
+export interface RangeDeleteResult {
+  readonly outcome: 'deleted';
+  readonly count: number;
+  /** The last deleted key, if the range may have more. */
+  readonly after?: string | undefined;
+  /** That of a `RangeDelete`. */
+  readonly endHash?: number;
+}
+
+/** What `apply` returns for the grant, renewal or revocation of a lease. */
+export interface LeaseResult {
+  readonly outcome: 'lease';
+  /** Undefined if the lease has ended. */
+  readonly state?: LeaseState | undefined;
+}
+
+type AnyResult = KeyValueResult | TransactionResult | RangeDeleteResult | LeaseResult | undefined;
+
+/** A put if it has a value, and otherwise a delete. */
+type KeyWrite = Partial<Pick<PutCommand, 'value' | 'lifetime'>> & Pick<Change, 'key' | 'isExpiry'>;
+
+/** What watches need of a machine. */
+interface Watching {
+  /**
+   * Called for every change, and without one for an entry that has none. The changes of one entry
+   * have the same version. The value is a view of the entry.
+   */
+  note(version: number, change: Change | undefined): void;
+  answer(request: Uint8Array): Uint8Array;
+}
+
+/** A move of so many keys takes about a tenth of a second. */
+export const awaitedKeysMax = 50_000;
+
+/** The timers that one step fires, in a few milliseconds. Logs are replayed by this rule. */
+export const firedMax = 512;
+
+export class KeyValueMachine implements StateMachine {
+  readonly concurrentSnapshots = true;
+  readonly #keys = new MovingTable();
+  readonly #lifetimes = new Lifetimes();
+  /**
+   * Set while a restore has given up the old state. If that restore fails, the promise rejects and
+   * stays set.
+   */
+  #restoring: Promise<void> | undefined;
+  /**
+   * A merge brings keys from a log that may be longer. Until this log has caught up, versions count
+   * on from here instead of being log indexes, so that those of a key never repeat. Otherwise 0.
+   * Part of the replicated state.
+   */
+  #versionFloor = 0;
+  /** Part of the replicated state. It never goes back: a merge takes the later of two versions. */
+  #machineVersion = 1;
+  #writeCount = 0;
+  #sample: { readonly keys: string[]; readonly count: number } | undefined;
+  readonly #watching: Watching | undefined;
+
+  constructor(watching?: Watching) {
+    this.#watching = watching;
+  }
+
+  get versionFloor(): number {
+    return this.#versionFloor;
+  }
+
+  /** Commands that this replica has applied since it was opened. */
+  get writeCount(): number {
+    return this.#writeCount;
+  }
+
+  /**
+   * Too low for a moment after a split or merge, as is `stateBytes`. A query waits for the exact
+   * size.
+   */
+  get keyCount(): number {
+    return this.#keys.table.totals.keyCount;
+  }
+
+  /** Bytes of all keys and values with their overhead: about the size of a snapshot. */
+  get stateBytes(): number {
+    return this.#keys.table.totals.bytes + this.#lifetimes.records.table.totals.bytes;
+  }
+
+  /** @throws MALFORMED_COMMAND an entry is not a command; the replica stops */
+  apply(entries: readonly CommittedEntry[]): readonly AnyResult[] {
+    return entries.map((entry) => {
+      if (entry.type !== commandEntryType) return this.#applyStep(entry);
+      if (isExtended(entry.data)) return this.#applyExtended(decodeExtended(entry.data), entry);
+      return this.#applyCommand(decodeCommand(entry.data), entry);
+    });
+  }
+
+  /** A cluster that uses no extended command stays at version 1, which earlier releases read. */
+  agenda(): Agenda {
+    const version = this.#machineVersion;
+    return {
+      version,
+      oldestVersion: 1,
+      newestVersion: extendedVersion,
+      isPlain: version === 1,
+      isOnDemand: true,
+      isBuiltIn: true,
+      canSplit: true,
+      ...this.#lifetimes.agenda(),
+    };
+  }
+
+  /**
+   * Extended commands are left to the HTTP API, which knows whether their keys belong here.
+   * @throws MALFORMED_COMMAND the data is not a command; the message says why
+   */
+  accepts(type: string, data: Uint8Array): boolean {
+    if (type !== commandEntryType) return false;
+    decodeCommand(data);
+    return true;
+  }
+
+  /** @throws MALFORMED_COMMAND */
+  freesMemory(type: string, data: Uint8Array): boolean {
+    if (type !== commandEntryType) return false;
+    if (isExtended(data)) return isFreeing(decodeExtended(data));
+    return decodeCommand(data).operation === 'delete';
+  }
+
+  memoryUse(): MemoryUse {
+    return { stateBytes: this.#keys.expectedBytes + this.#lifetimes.records.expectedBytes };
+  }
+
+  /**
+   * A digest of the keys, values, versions, terms and lifetimes at the time of the call, whatever
+   * is applied later. Usually it is returned at once. During a short move it waits for the end of
+   * the move, and during a long move there is no digest. The version floor is left out: if it
+   * differs, so does the next version.
+   */
+  stateDigest(): Uint8Array | Promise<Uint8Array> | undefined {
+    // Writes wait for the digest.
+    if (this.#tables.some(({ move }) => (move?.restKeyCount ?? 0) > awaitedKeysMax))
+      return undefined;
+    const keys = this.#keys.whenWhole(({ totals }) => digestOf(totals));
+    const lifetimes = this.#lifetimes.digest();
+    if (keys instanceof Uint8Array && lifetimes instanceof Uint8Array)
+      return Buffer.concat([keys, lifetimes]);
+    return Promise.all([keys, lifetimes]).then((parts) => Buffer.concat(parts));
+  }
+
+  /**
+   * Answers as `query.ts`, `requests.ts` and `watch-queries.ts` say.
+   *
+   * @throws MalformedBytesError
+   */
+  query(request: Uint8Array): Uint8Array | Promise<Uint8Array> {
+    if (this.#restoring !== undefined) return this.#restoring.then(() => this.query(request));
+    if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
+    if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
+    const asked = decode(requestCodec, request);
+    if (asked.kind === 'value') return encodeShared(valueCodec, this.get(asked.key));
+    if (asked.kind === 'entries') return encode(entriesCodec, entriesIn(this, asked));
+    if (asked.kind === 'size') return this.#size();
+    if (asked.kind === 'switched') return encode(flag, this.#machineVersion === extendedVersion);
+    if (asked.kind === 'leases')
+      return encode(
+        leasesCodec,
+        asked.leases.map((lease) => this.#lifetimes.leaseOf(lease)),
+      );
+    if (asked.kind === 'attached')
+      return encode(flag, this.#lifetimes.keysOf(asked.lease, 1).length > 0);
+    const limit = Math.min(asked.limit, answeredKeysMax);
+    return encode(keysCodec, this.list({ ...asked, limit }));
+  }
+
+  get(key: string): FoundValue | undefined {
+    assert(this.#restoring === undefined, 'reads wait for a restore');
+    const place = this.#keys.state.find(key);
+    if (place === undefined) return undefined;
+    const expiry = this.#lifetimes.expiryOf(key);
+    return expiry === undefined ? storedOf(place) : { ...storedOf(place), expiry };
+  }
+
+  /** As `Lifetimes.attachedLeases`. */
+  attachedLeases(after: string | undefined, countMax: number): readonly string[] {
+    return this.#lifetimes.attachedLeases(after, countMax);
+  }
+
+  /** 0 if there is no such key. */
+  versionOf(key: string): number {
+    const place = this.#keys.state.find(key);
+    return place === undefined ? 0 : versionOf(place);
+  }
+
+  /** The selected keys, ascending. */
+  list({ prefix, after = '', from = '', before, limit }: KeySelection): readonly ListedKey[] {
+    const listed: ListedKey[] = [];
+    const [, , first = ''] = [prefix, after, from].sort();
+    this.#keys.state.scan(first, (key, place) => {
+      if (listed.length >= limit || !key.startsWith(prefix)) return false;
+      if (before !== undefined && key >= before) return false;
+      const { index, term, valueStart, end } = fieldsOf(place);
+      if (key !== after) listed.push({ key, index, term, valueBytes: end - valueStart });
+      return true;
+    });
+    return listed;
+  }
+
+  /**
+   * About `count` keys, each of which stands for the same number of bytes: a large one appears
+   * several times.
+   */
+  sampleBytes(count: number): readonly string[] {
+    return sampleKeys(this.#keys.table, count);
+  }
+
+  /**
+   * Notes the keys of the next `count` commands.
+   * @returns those that were noted since the previous call
+   */
+  sampleWrites(count: number): readonly string[] {
+    const keys = this.#sample?.keys ?? [];
+    this.#sample = count === 0 ? undefined : { keys: [], count };
+    return keys;
+  }
+
+  /**
+   * The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while
+   * the pieces are taken.
+   */
+  snapshot(): SnapshotBytes {
+    return stateSnapshot(
+      this.#tables.map(({ state }) => state),
+      this.#head,
+    );
+  }
+
+  async snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
+    await this.#settle();
+    const tables = [
+      await this.#keys.partIn(range),
+      await this.#lifetimes.records.partIn(recordRange(range)),
+    ];
+    const snapshot = stateSnapshot(tables, this.#head);
+    for (const table of tables) table.abandon();
+    return snapshot;
+  }
+
+  /**
+   * Replaces the whole state. The bytes are copied. On an error a state of up to `keptBytesMax` is
+   * unchanged; a larger one is gone, and queries fail until a restore succeeds.
+   *
+   * @throws SNAPSHOT_CORRUPT the checksum or the version does not match
+   */
+  async restore(data: SnapshotData): Promise<void> {
+    await this.#settle();
+    const isKept = this.stateBytes <= keptBytesMax && this.#restoring === undefined;
+    if (!isKept) for (const each of this.#tables) each.adopt(new KeyTable());
+    const restoring = readState(data).then(
+      ({ table, lifetimes, time, versionFloor, machineVersion }) => {
+        this.#keys.adopt(table);
+        this.#lifetimes.adopt(lifetimes, time);
+        this.#versionFloor = versionFloor;
+        this.#machineVersion = machineVersion;
+        this.#restoring = undefined;
+      },
+    );
+    if (!isKept) this.#restoring = restoring;
+    await restoring;
+  }
+
+  /** On an error nothing is changed. @throws SNAPSHOT_CORRUPT */
+  async restoreRange(
+    range: KeyRange,
+    data: SnapshotData | undefined,
+    sourceIndex = 0,
+  ): Promise<void> {
+    const taken = data && (await readState(data));
+    await this.#settle();
+    const inside = taken?.table ?? new KeyTable();
+    if (taken !== undefined)
+      await this.#raiseFloor(range, inside, Math.max(taken.versionFloor, sourceIndex));
+    this.#machineVersion = Math.max(this.#machineVersion, taken?.machineVersion ?? 1);
+    this.#keys.replace(range, inside);
+    inside.abandon();
+    const lifetimes = taken?.lifetimes ?? new KeyTable();
+    await this.#lifetimes.replace(range, lifetimes, taken?.time);
+    lifetimes.abandon();
+  }
+
+  /**
+   * Takes no longer for many keys than for few. The source shares its table, from which a move
+   * copies the keys.
+   */
+  async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
+    assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
+    await this.#settle();
+    await source.#settle();
+    // The log of a split continues that of its source.
+    if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
+    else
+      await this.#raiseFloor(range, source.#keys.table, Math.max(source.versionFloor, sourceIndex));
+    this.#machineVersion = Math.max(this.#machineVersion, source.#machineVersion);
+    this.#keys.replace(range, source.#keys.share());
+    await this.#lifetimes.replace(range, source.#lifetimes.records.share(), source.#lifetimes.time);
+  }
+
+  /** In the order of a snapshot. */
+  get #tables(): readonly MovingTable[] {
+    return [this.#keys, this.#lifetimes.records];
+  }
+
+  /** Waits for the moves that are under way. */
+  async #settle(): Promise<void> {
+    for (const each of this.#tables) await each.move?.done;
+  }
+
+  get #head(): StateHead {
+    return {
+      versionFloor: this.#versionFloor,
+      machineVersion: this.#machineVersion,
+      time: this.#lifetimes.time,
+    };
+  }
+
+  /**
+   * @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if
+   *   that is not known
+   */
+  async #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): Promise<void> {
+    const floor = Math.max(this.#versionFloor, sourceFloor);
+    const highest = taken.lastVersion <= floor ? floor : await highestVersion(taken, range);
+    this.#versionFloor = Math.max(floor, highest);
+  }
+
+  async #size(): Promise<Uint8Array> {
+    await this.#settle();
+    return encode(sizeCodec, this);
+  }
+
+  #noteWrite(key: string): void {
+    this.#writeCount += 1;
+    const sample = this.#sample;
+    if (sample !== undefined && sample.keys.length < sample.count) sample.keys.push(key);
+  }
+
+  #applyCommand(command: KeyValueCommand, entry: CommittedEntry): KeyValueResult {
+    const { key, ifIndex } = command;
+    this.#noteWrite(key);
+    const isPlainPut = ifIndex === undefined && command.operation === 'put';
+    const presentIndex = isPlainPut ? 0 : this.versionOf(key);
+    const isFailed = ifIndex !== undefined && ifIndex !== presentIndex;
+    if (isFailed || (command.operation === 'delete' && presentIndex === 0)) {
+      this.#commit(entry, []);
+      return isFailed ? { outcome: 'conditionFailed', presentIndex } : { outcome: 'notFound' };
+    }
+    const index = this.#takeVersion(entry);
+    this.#change(entry, index, command);
+    return { outcome: 'applied', index };
+  }
+
+  #applyExtended(command: ExtendedCommand, entry: CommittedEntry): AnyResult {
+    // The caller may have waited for the switch of a partition that had just given its key away.
+    this.#machineVersion = extendedVersion;
+    if (command.kind === 'transaction') {
+      this.#noteWrite(keysOf(command)[0] ?? '');
+      const { writes, result } = planTransaction(this, command, this.#nextVersion(entry));
+      this.#commit(entry, writes);
+      return result;
+    }
+    if (command.kind === 'put') return this.#applyCommand({ ...command, operation: 'put' }, entry);
+    if (command.kind === 'release') {
+      const keys = this.#lifetimes.keysOf(command.lease, entryChangesMax);
+      this.#expire(entry, keys);
+      return { outcome: 'deleted', count: keys.length, after: keys[entryChangesMax - 1] };
+    }
+    if (command.kind !== 'deleteRange') return this.#applyLease(command, entry);
+    const listed = this.list({ ...command, after: undefined, limit: entryChangesMax });
+    this.#commit(
+      entry,
+      listed.map(({ key }) => ({ kind: 'delete', key })),
+    );
+    const after = listed[entryChangesMax - 1]?.key;
+    return { outcome: 'deleted', count: listed.length, after, endHash: command.endHash };
+  }
+
+  #applyLease(command: LeaseCommand, entry: CommittedEntry): LeaseResult {
+    const { lease } = command;
+    this.#noteWrite(lease);
+    if (command.kind === 'grant') this.#lifetimes.grant(lease, command.ttlMs, entry.timestamp);
+    else if (command.kind === 'renew') this.#lifetimes.renew(lease, entry.timestamp);
+    else this.#lifetimes.revoke(lease);
+    this.#commit(entry, []);
+    return { outcome: 'lease', state: this.#lifetimes.leaseOf(lease) };
+  }
+
+  #applyStep(entry: CommittedEntry): undefined {
+    const step = serviceStepOf(entry);
+    if (step === undefined) throw foreignEntry(entry);
+    if (step.kind === 'switch') this.#machineVersion = extendedVersion;
+    this.#expire(
+      entry,
+      step.kind === 'fire' ? this.#lifetimes.takeDue(entry.timestamp, firedMax) : [],
+    );
+  }
+
+  #expire(entry: CommittedEntry, keys: readonly string[]): void {
+    this.#commit(
+      entry,
+      keys.map((key) => ({ key, isExpiry: true })),
+    );
+  }
+
+  /** Makes all writes of an entry with one version. Each names another key, and has an effect. */
+  #commit(entry: CommittedEntry, writes: readonly KeyWrite[]): void {
+    assert(writes.length <= entryChangesMax, 'a page of a watch holds the changes of an entry');
+    if (writes.length === 0) return this.#watching?.note(entry.index, undefined);
+    const index = this.#takeVersion(entry);
+    for (const write of writes) this.#change(entry, index, write);
+  }
+
+  #nextVersion(entry: CommittedEntry): number {
+    return Math.max(entry.index, this.#versionFloor + 1);
+  }
+
+  #takeVersion(entry: CommittedEntry): number {
+    const index = this.#nextVersion(entry);
+    this.#versionFloor = index > entry.index ? index : 0;
+    return index;
+  }
+
+  #change({ term, timestamp }: CommittedEntry, index: number, write: KeyWrite): void {
+    const { key, value, lifetime, isExpiry } = write;
+    this.#watching?.note(index, { key, version: index, value, ...(isExpiry && { isExpiry }) });
+    this.#lifetimes.setKey(key, lifetime, timestamp);
+    if (value === undefined) this.#keys.writable().remove(key);
+    else this.#keys.writable().put(key, { value, index, term });
+  }
+}
+
+function foreignEntry(entry: CommittedEntry): KommanderError {
+  return new KommanderError(
+    `entry ${entry.index} of partition ${entry.partitionId} has type "${entry.type}", not "${commandEntryType}"`,
+    {
+      code: 'MALFORMED_COMMAND',
+      details: { partitionId: entry.partitionId, index: entry.index, type: entry.type },
+    },
+  );
+}

@@ -1,0 +1,236 @@
+// Snapshots of a key-value machine: writes its state in pieces while writes to it continue, and
+// reads it back from pieces of any length. Format: version (u8), three zero bytes, number of keys
+// (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the
+// value; CRC-32 of everything before it (u32). Version 2 is written only with a version floor
+// (varint), which follows the number of keys. Version 3 is that of a machine of version 2, and
+// always has the floor, then the two numbers of its time and the count of the records of
+// `lifetimes.ts` (varints). Those records follow the keys, in the same form.
+
+import { crc32 } from 'node:zlib';
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { LogTime } from '../../../base/log-time.ts';
+import type { SnapshotBytes, SnapshotData } from '../../../index.ts';
+import { extendedVersion } from './extended-command.ts';
+import { KeyTable } from './table/key-table.ts';
+import { TableMove } from './table/move.ts';
+import { TableView } from './table/view.ts';
+
+const plainFormat = 1;
+const floorFormat = 2;
+const extendedFormat = 3;
+const footBytes = 4;
+/** No record is larger. It leaves room for nodes with a larger entry limit. */
+const recordBytesMax = 67_108_864;
+
+/** The replicated state besides the keys (`machine.ts`). */
+export interface StateHead {
+  readonly versionFloor: number;
+  readonly machineVersion: number;
+  readonly time: LogTime;
+}
+
+interface ReadState extends StateHead {
+  readonly table: KeyTable;
+  readonly lifetimes: KeyTable;
+}
+
+/**
+ * The present state of the keys and the lifetimes. They may change, or be abandoned, while the
+ * pieces are taken.
+ */
+export function stateSnapshot(
+  tables: readonly (KeyTable | TableMove)[],
+  head: StateHead,
+): SnapshotBytes {
+  if (!tables.every((table) => table instanceof KeyTable)) return moveSnapshot(tables, head);
+  const views = tables.map(viewOf);
+  const pieces = piecesOf(views, head);
+  // A generator that is ended before its first piece runs no `finally`.
+  const snapshot: IterableIterator<Uint8Array> = {
+    next: () => pieces.next(),
+    return() {
+      for (const view of views) view.close();
+      return pieces.return();
+    },
+    [Symbol.iterator]: () => snapshot,
+  };
+  return snapshot;
+}
+
+/**
+ * A snapshot of the state at the moment of its first piece. That piece is empty and comes at once,
+ * because a node applies no entries while it waits for the first piece.
+ */
+async function* moveSnapshot(
+  tables: readonly (KeyTable | TableMove)[],
+  head: StateHead,
+): AsyncIterable<Uint8Array> {
+  const reached = Promise.all(
+    tables.map(async (each) =>
+      each instanceof TableMove ? await each.whenReached(viewOf) : viewOf(each),
+    ),
+  );
+  try {
+    yield new Uint8Array(0);
+    yield* piecesOf(await reached, head);
+  } finally {
+    for (const view of await reached) view.close();
+  }
+}
+
+function viewOf(table: KeyTable): TableView {
+  return new TableView(table);
+}
+
+function* piecesOf(views: readonly TableView[], head: StateHead): Generator<Uint8Array, void> {
+  const [keyCount = 0, lifetimeCount = 0] = views.map((view) => view.keyCount);
+  const { versionFloor, machineVersion, time } = head;
+  const firstFormat = versionFloor === 0 ? plainFormat : floorFormat;
+  const format = machineVersion === extendedVersion ? extendedFormat : firstFormat;
+  const writer = new ByteWriter(24);
+  writer.uint8(format);
+  writer.raw(new Uint8Array(3));
+  writer.varint(keyCount);
+  if (format !== plainFormat) writer.varint(versionFloor);
+  if (format === extendedFormat)
+    for (const number of [time.timeMs, time.leadMs, lifetimeCount]) writer.varint(number);
+  const first = writer.finish();
+  let checksum = crc32(first);
+  yield first;
+  for (const view of views) {
+    for (let piece = view.nextPiece(); piece; piece = view.nextPiece()) {
+      // The CRC of a buffer without memory is 0, whatever it should continue.
+      if (piece.byteLength > 0) checksum = crc32(piece, checksum);
+      yield piece;
+    }
+  }
+  writer.uint32(checksum);
+  yield writer.finish();
+}
+
+/**
+ * @throws SNAPSHOT_CORRUPT the checksum or the version does not match, or the state is incomplete
+ */
+export async function readState(data: SnapshotData): Promise<ReadState> {
+  const [table, lifetimes] = [new KeyTable(), new KeyTable()];
+  try {
+    const reader = new StateReader(table, lifetimes, data.byteLength);
+    for await (const piece of data) reader.push(piece);
+    return reader.finish();
+  } catch (error) {
+    table.abandon();
+    lifetimes.abandon();
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw new KommanderError(`a snapshot of ${data.byteLength} bytes cannot be restored`, {
+      code: 'SNAPSHOT_CORRUPT',
+      details: { bytes: data.byteLength, reason: error.message },
+      cause: error,
+    });
+  }
+}
+
+/** Reads records as their bytes arrive. */
+class StateReader {
+  readonly #table: KeyTable;
+  readonly #lifetimes: KeyTable;
+  readonly #bodyBytes: number;
+  #keyCount: number | undefined;
+  #lifetimeCount = 0;
+  #head: StateHead = { versionFloor: 0, machineVersion: 1, time: { timeMs: 0, leadMs: 0 } };
+  /** Bytes that arrived and were not read yet. */
+  #rest: Uint8Array[] = [];
+  #restBytes = 0;
+  /**
+   * The rest is read again when it has this many bytes: otherwise every piece of a long record
+   * would copy it.
+   */
+  #wantedBytes = 0;
+  #pushedBytes = 0;
+  #checksum = 0;
+
+  constructor(table: KeyTable, lifetimes: KeyTable, byteLength: number) {
+    this.#lifetimes = lifetimes;
+    this.#table = table;
+    this.#bodyBytes = byteLength - footBytes;
+    if (this.#bodyBytes < 0) throw new MalformedBytesError('it is cut off');
+  }
+
+  push(piece: Uint8Array): void {
+    const bodyBytes = Math.max(0, Math.min(piece.byteLength, this.#bodyBytes - this.#pushedBytes));
+    if (bodyBytes > 0) this.#checksum = crc32(piece.subarray(0, bodyBytes), this.#checksum);
+    this.#pushedBytes += piece.byteLength;
+    this.#restBytes += piece.byteLength;
+    const isLast = this.#pushedBytes >= this.#bodyBytes;
+    const isReadNow = isLast || this.#restBytes >= this.#wantedBytes;
+    // The next piece may overwrite this one.
+    this.#rest.push(isReadNow ? piece : new Uint8Array(piece));
+    if (isReadNow) this.#readRest();
+  }
+
+  #readRest(): void {
+    const rest = Buffer.concat(this.#rest);
+    const footInRest = Math.max(0, this.#pushedBytes - this.#bodyBytes);
+    const reader = new ByteReader(rest, 0, Math.max(0, rest.byteLength - footInRest));
+    const isKnown = [plainFormat, floorFormat, extendedFormat].includes(rest[0] ?? 0);
+    if (this.#keyCount === undefined && reader.remaining > 0 && !isKnown)
+      throw new MalformedBytesError(`unknown version ${rest[0]}`);
+    while (reader.remaining > 0) {
+      const { at } = reader;
+      if (this.#tryRead(reader)) continue;
+      reader.at = at;
+      break;
+    }
+    // No valid record is this long.
+    if (reader.remaining > recordBytesMax) throw new MalformedBytesError('a record without end');
+    this.#rest = [rest.subarray(reader.at)];
+    this.#restBytes = rest.byteLength - reader.at;
+    this.#wantedBytes = reader.remaining * 2;
+  }
+
+  /** @returns false when more bytes are needed */
+  #tryRead(reader: ByteReader): boolean {
+    try {
+      if (this.#keyCount === undefined) this.#readHead(reader);
+      else this.#readRecord(reader);
+      return true;
+    } catch (error) {
+      if (error instanceof MalformedBytesError) return false;
+      throw error;
+    }
+  }
+
+  #readHead(reader: ByteReader): void {
+    const format = reader.uint8();
+    reader.skip(3);
+    const keyCount = reader.varint();
+    const versionFloor = format === plainFormat ? 0 : reader.varint();
+    if (format === extendedFormat) {
+      const time = { timeMs: reader.varint(), leadMs: reader.varint() };
+      this.#lifetimeCount = reader.varint();
+      this.#head = { versionFloor, machineVersion: extendedVersion, time };
+    } else this.#head = { ...this.#head, versionFloor };
+    this.#keyCount = keyCount;
+  }
+
+  #readRecord(reader: ByteReader): void {
+    const key = reader.text();
+    const index = reader.varint();
+    const term = reader.varint();
+    const isKey = this.#table.totals.keyCount !== this.#keyCount;
+    (isKey ? this.#table : this.#lifetimes).put(key, { value: reader.block(), index, term });
+  }
+
+  finish(): ReadState {
+    if (this.#restBytes !== footBytes)
+      throw new MalformedBytesError('it is cut off, damaged or of an unknown version');
+    const checksum = new ByteReader(Buffer.concat(this.#rest)).uint32();
+    if (checksum !== this.#checksum) throw new MalformedBytesError('the checksum does not match');
+    const [table, lifetimes] = [this.#table, this.#lifetimes];
+    const count = table.totals.keyCount + lifetimes.totals.keyCount;
+    const expected =
+      this.#keyCount === undefined ? undefined : this.#keyCount + this.#lifetimeCount;
+    if (count !== expected) throw new MalformedBytesError(`${count} keys instead of ${expected}`);
+    return { table, lifetimes, ...this.#head };
+  }
+}

@@ -1,0 +1,255 @@
+// The keys and values of a key-value machine, in sorted pages outside V8's heap: found by key,
+// listed in order, and counted. It decides when pages are split, joined and freed.
+// docs/internals/state-machines.md#the-servers-keys has the design.
+
+import { assert } from '../../../../base/assert.ts';
+import type { StoredValue } from '../stored-value.ts';
+import { Cursor } from './cursor.ts';
+import { levelOf, lowBetween } from './level.ts';
+import {
+  appendRecords,
+  countBelow,
+  emptyPage,
+  entryBytes,
+  findKey,
+  insertRecord,
+  lengthOf,
+  type Page,
+  type Place,
+  pageBytes,
+  pageBytesMax,
+  recordsOf,
+  removeRecord,
+  resizeRecord,
+  splitPage,
+  startOf,
+} from './page.ts';
+import {
+  addFirstPage,
+  dividePage,
+  dropAllPages,
+  dropPage,
+  dropPagesBefore,
+  type PageIndex,
+  type Path,
+  pageAt,
+  pathOf,
+} from './page-index.ts';
+import {
+  type Fields,
+  fieldsAt,
+  keyAt,
+  type Probe,
+  probeOf,
+  recordLength,
+  storedAt,
+  writeRecord,
+} from './record.ts';
+import { countRecord, type Totals } from './totals.ts';
+
+/**
+ * In a table of differences from another one, this says that a key does not exist. No write has the
+ * version 0.
+ */
+export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0 };
+
+/** A snapshot or a move, which passes over a table in many turns of the event loop. */
+export interface Reader {
+  /** The reader no longer needs any key before this one. */
+  readonly from: string;
+  /** The key is about to be written or removed. */
+  noteChange?(key: string): void;
+}
+
+/**
+ * Nobody tells a state machine that its node has closed, so the garbage collector frees the pages
+ * of its table.
+ */
+const unreachableTables = new FinalizationRegistry(dropAllPages);
+
+/** Keys must be well-formed Unicode. */
+export class KeyTable {
+  readonly totals: Totals = { keyCount: 0, bytes: 0, recordBytes: 0, firstSum: 0, secondSum: 0 };
+  /** Invariant: no stored version is higher. */
+  lastVersion = 0;
+  readonly #index: PageIndex = levelOf([], []);
+  #readers: readonly Reader[] = [];
+  #isAbandoned = false;
+
+  constructor() {
+    unreachableTables.register(this, this.#index);
+  }
+
+  find(key: string): Place | undefined {
+    const page = pageAt(this.#index, pathOf(this.#index, key));
+    if (page === undefined) return undefined;
+    const position = findKey(page, probeOf(key));
+    return position === undefined ? undefined : { page, position };
+  }
+
+  cursor(from: string): Cursor {
+    return new Cursor(this.#index, from);
+  }
+
+  /**
+   * Visits the keys from `from` on, ascending, until `visit` returns false. It must not change the
+   * table.
+   */
+  scan(from: string, visit: (key: string, place: Place) => boolean): void {
+    const cursor = this.cursor(from);
+    for (let { key } = cursor; key !== undefined && visit(key, cursor); { key } = cursor)
+      cursor.skip(1);
+  }
+
+  /** All pages, ascending, in groups. */
+  branches(): readonly (readonly Page[])[] {
+    return this.#index.items.map(({ items }) => items);
+  }
+
+  /** Copies the value. */
+  put(key: string, stored: StoredValue): void {
+    this.#announce(key);
+    const probe = probeOf(key);
+    const { page, position } = this.#makeRoom(key, probe, recordLength(probe, stored));
+    writeRecord(page.segment.bytes, startOf(page, position), { key: probe, stored });
+    this.#count(page, position, 1);
+    this.lastVersion = Math.max(this.lastVersion, stored.index);
+  }
+
+  /** Puts the record that `key` has in another table. */
+  copy(key: string, source: Place): void {
+    this.#announce(key);
+    const byteLength = lengthOf(source.page, source.position);
+    const { page, position } = this.#makeRoom(key, probeOf(key), byteLength);
+    const record = recordsOf(source.page, source.position, source.position + 1);
+    page.segment.bytes.set(record, startOf(page, position));
+    this.#count(page, position, 1);
+    this.lastVersion = Math.max(this.lastVersion, versionOf(source));
+  }
+
+  /** Does nothing if there is no such key. */
+  remove(key: string): void {
+    this.#announce(key);
+    const path = pathOf(this.#index, key);
+    const page = pageAt(this.#index, path);
+    const position = page && findKey(page, probeOf(key));
+    if (page === undefined || position === undefined) return;
+    this.#count(page, position, -1);
+    if (page.count === 1) dropPage(this.#index, path);
+    else {
+      removeRecord({ page, position });
+      this.#joinIfSmall(path);
+    }
+  }
+
+  addReader(reader: Reader): void {
+    assert(!this.#isAbandoned, 'only a complete table gets a reader');
+    this.#readers = [...this.#readers, reader];
+  }
+
+  removeReader(reader: Reader): void {
+    this.#readers = this.#readers.filter((each) => each !== reader);
+    this.trim();
+  }
+
+  /**
+   * The owner no longer needs the table. From now on it does not change, and keeps only what its
+   * readers need.
+   */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.trim();
+  }
+
+  /** Frees the pages of an abandoned table that all readers have passed. */
+  trim(): void {
+    if (!this.#isAbandoned) return;
+    const [from] = this.#readers.map((reader) => reader.from).sort();
+    if (from === undefined) dropAllPages(this.#index);
+    else this.dropBefore(from);
+  }
+
+  /**
+   * Frees the pages before that of `key`, for an owner that asks neither for their keys nor for the
+   * totals again.
+   */
+  dropBefore(key: string): void {
+    dropPagesBefore(this.#index, key);
+  }
+
+  #announce(key: string): void {
+    assert(!this.#isAbandoned, 'an abandoned table does not change');
+    for (const reader of this.#readers) reader.noteChange?.(key);
+  }
+
+  /** Gives the key a record of `byteLength` bytes, which the caller writes and counts. */
+  #makeRoom(key: string, probe: Probe, byteLength: number): Place {
+    // Each division leaves the key in a page with fewer records, and one record always fits.
+    for (;;) {
+      const path = pathOf(this.#index, key);
+      const page = pageAt(this.#index, path);
+      if (page === undefined) {
+        addFirstPage(this.#index, emptyPage());
+        continue;
+      }
+      const found = findKey(page, probe);
+      const place = { page, position: found ?? countBelow(page, probe) };
+      const addedBytes = byteLength + (found === undefined ? entryBytes : -lengthOf(page, found));
+      const isAlone = page.count === (found === undefined ? 0 : 1);
+      if (!isAlone && pageBytes(page) + addedBytes > pageBytesMax) {
+        // A large record is cut out, so that its small neighbours stay together.
+        const isCutOut = byteLength > pageBytesMax / 2 || page.count === 1;
+        const cut = isCutOut ? (found === 0 ? 1 : place.position) : page.count >>> 1;
+        this.#divide(path, { page, position: cut }, key);
+        continue;
+      }
+      if (found === undefined) insertRecord(place, probe, byteLength);
+      else {
+        this.#count(page, found, -1);
+        resizeRecord(place, byteLength);
+      }
+      return place;
+    }
+  }
+
+  /** A cut at either end makes an empty page for the new `key`. */
+  #divide(path: Path, cut: Place, key: string): void {
+    const { page, position } = cut;
+    const keyOf = (at: number): string =>
+      at < 0 || at === page.count ? key : keyAt(page.segment.bytes, startOf(page, at));
+    const low = lowBetween(keyOf(position - 1), keyOf(position));
+    if (position === 0) dividePage(this.#index, path, { lower: emptyPage(), low, upper: page });
+    else {
+      const upper = position === page.count ? emptyPage() : splitPage(cut);
+      dividePage(this.#index, path, { lower: page, low, upper });
+    }
+  }
+
+  /** Small pages waste no bytes, but each is an object for the collector. */
+  #joinIfSmall({ branchAt, pageAt: at }: Path): void {
+    for (let upperAt = at + 1; upperAt >= Math.max(1, at); upperAt--) {
+      const lower = pageAt(this.#index, { branchAt, pageAt: upperAt - 1 });
+      const upper = pageAt(this.#index, { branchAt, pageAt: upperAt });
+      if (!lower || !upper || pageBytes(lower) + pageBytes(upper) > pageBytesMax / 2) continue;
+      appendRecords(lower, { page: upper, position: 0 });
+      dropPage(this.#index, { branchAt, pageAt: upperAt });
+    }
+  }
+
+  #count(page: Page, position: number, sign: 1 | -1): void {
+    countRecord(this.totals, { bytes: page.segment.bytes, start: startOf(page, position) }, sign);
+  }
+}
+
+/** What a record holds. Its value is a copy. */
+export function storedOf({ page, position }: Place): StoredValue {
+  return storedAt(page.segment.bytes, startOf(page, position));
+}
+
+export function versionOf(place: Place): number {
+  return fieldsOf(place).index;
+}
+
+export function fieldsOf({ page, position }: Place): Fields {
+  return fieldsAt(page.segment.bytes, startOf(page, position));
+}

@@ -1,0 +1,210 @@
+// Lets a split or merge take effect at once, however many keys it concerns. The former tables no
+// longer change. A move serves reads from them and keeps the writes, while it fills a new table in
+// the background: first with the keys, then with the writes. The former tables free their pages as
+// it passes them, so the keys are not in memory twice.
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { KeyRange } from '../../../../index.ts';
+import type { StoredValue } from '../stored-value.ts';
+import { type Cursor, lowestOf } from './cursor.ts';
+import { absent, KeyTable, versionOf } from './key-table.ts';
+import { lengthOf, type Place } from './page.ts';
+
+/** Keys and kept writes that a move handles in one turn of the event loop. */
+export const stepsPerTurn = 512;
+/**
+ * The steps that each write adds. So a move keeps at most one write for every seven keys, however
+ * busy the node is.
+ */
+export const stepsPerWrite = 8;
+/** A long record counts as one more step for each time that it has this many bytes. */
+const stepBytes = 4_096;
+
+/**
+ * The state is that of `inside` for the keys in `range`, and that of `outside` for the others.
+ * Neither may change.
+ */
+export interface FormerTables {
+  readonly range: Pick<KeyRange, 'has'>;
+  readonly inside: KeyTable;
+  readonly outside: KeyTable;
+}
+
+/** The writes between two moments at which somebody wants to see the table. */
+interface Layer {
+  /** The last write of each key; `absent` if it was removed. */
+  readonly writes: KeyTable;
+  /** Called when the table has these writes and no later ones. */
+  readonly onReached: (() => void)[];
+}
+
+/** Stands in for `table` until it is done. */
+export class TableMove {
+  readonly table: KeyTable = new KeyTable();
+  readonly done: Promise<void>;
+  /** Undefined once the table has all keys of the former tables. */
+  #former: FormerTables | undefined;
+  /** The writes that the table does not have yet, oldest first. */
+  readonly #layers: Layer[] = [];
+  /** The next key of the former tables, and then that of the oldest layer. */
+  readonly #progress = { from: '' };
+  readonly #formerKeyCount: number;
+  #passedKeyCount = 0;
+
+  constructor(former: FormerTables) {
+    this.#former = former;
+    this.#formerKeyCount = former.inside.totals.keyCount + former.outside.totals.keyCount;
+    former.inside.addReader(this.#progress);
+    former.outside.addReader(this.#progress);
+    this.done = this.#run();
+  }
+
+  get isDone(): boolean {
+    return this.#former === undefined && this.#layers.length === 0;
+  }
+
+  /** The keys of the former tables that are not moved yet. */
+  get restKeyCount(): number {
+    return this.#former === undefined ? 0 : this.#formerKeyCount - this.#passedKeyCount;
+  }
+
+  /** About the bytes that the table will have, if the keys still to come are like those so far. */
+  get expectedBytes(): number {
+    const scale = this.#formerKeyCount / Math.max(1, this.#passedKeyCount);
+    return Math.round(this.table.totals.bytes * (this.#former === undefined ? 1 : scale));
+  }
+
+  find(key: string): Place | undefined {
+    for (let at = this.#layers.length - 1; at >= 0; at--) {
+      const written = this.#layers[at]?.writes.find(key);
+      if (written !== undefined) return versionOf(written) === absent.index ? undefined : written;
+    }
+    const former = this.#former;
+    if (former === undefined || key < this.#progress.from) return this.table.find(key);
+    return (former.range.has(key) ? former.inside : former.outside).find(key);
+  }
+
+  /** Works like `KeyTable.scan`. */
+  scan(from: string, visit: (key: string, place: Place) => boolean): void {
+    const written = this.#layers.map(({ writes }) => writes.cursor(from)).reverse();
+    const moved = this.table.cursor(from);
+    const former = this.#former;
+    const formerFrom = from < this.#progress.from ? this.#progress.from : from;
+    const inside = former?.inside.cursor(formerFrom);
+    const outside = former?.outside.cursor(formerFrom);
+    // Of several records of a key, the first that belongs to the state counts.
+    const cursors = [...written, moved, ...(inside && outside ? [inside, outside] : [])];
+    for (let key = lowestOf(cursors)?.key; key !== undefined; key = lowestOf(cursors)?.key) {
+      const stray = former?.range.has(key) === true ? outside : inside;
+      const found = cursors.find((cursor) => cursor.key === key && cursor !== stray);
+      if (found !== undefined && versionOf(found) !== absent.index && !visit(key, found)) return;
+      for (const cursor of cursors) if (cursor.key === key) cursor.skip(1);
+    }
+  }
+
+  put(key: string, stored: StoredValue): void {
+    this.#openLayer().writes.put(key, stored);
+    this.#advance(stepsPerWrite * stepsOf(stored.value.byteLength));
+  }
+
+  remove(key: string): void {
+    this.put(key, absent);
+  }
+
+  /**
+   * Calls `look` with the table once the table has the present state. Later writes stay in the move
+   * until `look` has returned.
+   */
+  async whenReached<Result>(look: (table: KeyTable) => Result): Promise<Result> {
+    if (this.isDone) return look(this.table);
+    const last = this.#layers.at(-1) ?? this.#openLayer();
+    return new Promise((resolve) => last.onReached.push(() => resolve(look(this.table))));
+  }
+
+  /**
+   * The layer for new writes. It is never a layer that a caller waits for, or the layer that is
+   * being copied into the table.
+   */
+  #openLayer(): Layer {
+    const last = this.#layers.at(-1);
+    const isTaken = this.#former === undefined && this.#layers.length === 1;
+    if (last !== undefined && last.onReached.length === 0 && !isTaken) return last;
+    const layer = { writes: new KeyTable(), onReached: [] };
+    this.#layers.push(layer);
+    return layer;
+  }
+
+  async #run(): Promise<void> {
+    this.#advance(stepsPerTurn);
+    while (!this.isDone) {
+      await nextTurn();
+      this.#advance(stepsPerTurn);
+    }
+  }
+
+  #advance(stepCount: number): void {
+    let left = stepCount;
+    if (this.#former !== undefined) left = this.#takeKeys(this.#former, left);
+    while (left > 0 && this.#layers[0] !== undefined)
+      left = this.#takeWrites(this.#layers[0], left);
+  }
+
+  /** @returns the steps that are left */
+  #takeKeys({ range, inside, outside }: FormerTables, stepCount: number): number {
+    const cursors = [inside.cursor(this.#progress.from), outside.cursor(this.#progress.from)];
+    const left = this.#pass(cursors, stepCount, (key, cursor) => {
+      this.#passedKeyCount += 1;
+      if (range.has(key) === (cursor === cursors[0])) this.table.copy(key, cursor);
+    });
+    for (const table of [inside, outside]) {
+      if (left === undefined) table.trim();
+      else table.removeReader(this.#progress);
+    }
+    if (left !== undefined) this.#former = undefined;
+    return left ?? 0;
+  }
+
+  /** @returns the steps that are left */
+  #takeWrites({ writes, onReached }: Layer, stepCount: number): number {
+    const left = this.#pass([writes.cursor(this.#progress.from)], stepCount, (key, cursor) => {
+      if (versionOf(cursor) === absent.index) this.table.remove(key);
+      else this.table.copy(key, cursor);
+    });
+    if (left === undefined) return 0;
+    this.#layers.shift();
+    writes.abandon();
+    for (const look of onReached) look();
+    return left;
+  }
+
+  /**
+   * Visits the next records.
+   * @returns the steps that are left at the end of the cursors; undefined before it
+   */
+  #pass(
+    cursors: readonly Cursor[],
+    stepCount: number,
+    visit: (key: string, cursor: Cursor) => void,
+  ): number | undefined {
+    let left = stepCount;
+    let passed: string | undefined;
+    for (let cursor = lowestOf(cursors); cursor?.key !== undefined; cursor = lowestOf(cursors)) {
+      const { key } = cursor;
+      // A pass never stops between two records of one key.
+      if (left <= 0 && key !== passed) {
+        this.#progress.from = key;
+        return undefined;
+      }
+      left -= stepsOf(lengthOf(cursor.page, cursor.position));
+      visit(key, cursor);
+      cursor.skip(1);
+      passed = key;
+    }
+    this.#progress.from = '';
+    return Math.max(0, left);
+  }
+}
+
+function stepsOf(byteLength: number): number {
+  return 1 + Math.floor(byteLength / stepBytes);
+}

@@ -1,0 +1,182 @@
+// The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not
+// say which conditions held, and a merge deletes it. The history is not replicated state; a restart
+// rebuilds it from the entries that are applied again. Changes stay where they were made, and a
+// split or merge only records a handover that points to their partition.
+
+import { countBefore } from '../../../base/binary-search.ts';
+import type { KeyMove, PartitionId } from '../../../index.ts';
+import {
+  type Change,
+  type ChangesPage,
+  type ChangesQuery,
+  changeBytes,
+  pageBytes,
+} from '../store/watch-queries.ts';
+import { ChangeLog } from './change-log.ts';
+
+/** Splits and merges that a node remembers. */
+export const handoversMax = 1_024;
+
+/** The history of one replica. */
+export interface Track {
+  readonly log: ChangeLog<Track>;
+  /**
+   * The addresses of the replica's changes in the log, ascending. Invariant: all changes with
+   * versions above `keptAfter` are among them.
+   */
+  addresses: number[];
+  /** The log has dropped this many at the beginning of `addresses`. */
+  droppedCount: number;
+  keptAfter: number;
+  /** Invariant: no change so far has a higher version, and every later change has a higher one. */
+  version: number;
+  /** The replica has applied the last entry of a partition that is merged into another. */
+  isSealed: boolean;
+  /** The ranges that the partition has taken over, ascending by `rangeVersion`. */
+  readonly handovers: Handover[];
+}
+
+interface Handover extends Pick<KeyMove, 'range' | 'rangeVersion'> {
+  /**
+   * The changes of the range up to this version were made in the source, and later ones in the
+   * target.
+   */
+  readonly version: number;
+  /** Undefined if this node has not seen all changes of the source. */
+  readonly source: Track | undefined;
+}
+
+export class History {
+  readonly #bytesMax: number;
+  readonly #tracks = new Map<PartitionId, Track>();
+  readonly #log = new ChangeLog<Track>();
+  readonly #handovers: { readonly target: Track; readonly handover: Handover }[] = [];
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  trackOf(partitionId: PartitionId): Track {
+    let track = this.#tracks.get(partitionId);
+    if (track === undefined) {
+      track = {
+        log: this.#log,
+        addresses: [],
+        droppedCount: 0,
+        keptAfter: 0,
+        version: 0,
+        isSealed: false,
+        handovers: [],
+      };
+      this.#tracks.set(partitionId, track);
+    }
+    return track;
+  }
+
+  /** Notes a command; one without effect has no change. The value is copied. */
+  noteCommand(track: Track, version: number, change: Change | undefined): void {
+    track.version = Math.max(track.version, version);
+    if (change === undefined) return;
+    track.addresses.push(this.#log.append(track, change));
+    while (this.#log.bytes > this.#bytesMax) this.#dropOldest();
+  }
+
+  /** The replica has skipped to this version. */
+  noteSnapshot(partitionId: PartitionId, version: number): void {
+    const track = this.trackOf(partitionId);
+    track.keptAfter = version;
+    track.version = version;
+  }
+
+  /**
+   * @param version the version, at the entry of the move, of the partition whose log has that entry
+   */
+  noteMove(move: KeyMove, version: number): void {
+    const { kind, range, rangeVersion } = move;
+    const source = this.trackOf(move.sourceId);
+    if (kind === 'seal') {
+      source.isSealed = true;
+      return;
+    }
+    this.trackOf(move.partitionId).version = version;
+    const target = this.trackOf(move.targetId);
+    const isWhole = kind === 'split' || source.isSealed;
+    const handover = { range, rangeVersion, version, source: isWhole ? source : undefined };
+    // After a restart, the parent may pass its split later than the child passes a merge.
+    if (kind === 'split') target.handovers.unshift(handover);
+    else target.handovers.push(handover);
+    this.#handovers.push({ target, handover });
+    for (const old of this.#handovers.splice(0, this.#handovers.length - handoversMax)) {
+      old.target.keptAfter = Math.max(old.target.keptAfter, old.handover.version);
+      old.target.handovers.splice(old.target.handovers.indexOf(old.handover), 1);
+    }
+  }
+
+  /** The partition no longer exists. Its changes remain for the handovers that point to it. */
+  noteEnd(partitionId: PartitionId): void {
+    this.#tracks.delete(partitionId);
+  }
+
+  #dropOldest(): void {
+    const { owner: track, version } = this.#log.dropOldest();
+    track.keptAfter = Math.max(track.keptAfter, version);
+    track.droppedCount += 1;
+    // Shortening an array moves the rest of it, so the array is shortened only when the rest is the
+    // smaller part.
+    if (2 * track.droppedCount < track.addresses.length) return;
+    track.addresses = track.addresses.slice(track.droppedCount);
+    track.droppedCount = 0;
+  }
+}
+
+/**
+ * The next changes of hashes that the track's partition owns now; undefined if some are not known.
+ */
+export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefined {
+  const { fromHash, after = owner.version } = query;
+  let { endHash } = query;
+  let track = owner;
+  let followed: Handover | undefined;
+  /** From this version on, an entry may also change hashes that the page leaves out. */
+  let joinedVersion = Number.POSITIVE_INFINITY;
+  // Goes back to the partition that had the first hash at that version. Each handover is older than
+  // the one before.
+  for (;;) {
+    const endVersion = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
+    let latest: Handover | undefined;
+    for (const handover of track.handovers) {
+      const { version, rangeVersion, range } = handover;
+      if (version <= after || rangeVersion >= endVersion || range.endHash <= fromHash) continue;
+      if (range.fromHash <= fromHash) latest = handover;
+      else if (range.fromHash < endHash) joinedVersion = Math.min(joinedVersion, version);
+      endHash = Math.min(endHash, latest === handover ? range.endHash : range.fromHash);
+    }
+    if (latest === undefined) break;
+    if (latest.source === undefined) return undefined;
+    followed = latest;
+    track = latest.source;
+  }
+  if (after < track.keptAfter) return undefined;
+  const version = Math.min((followed ?? owner).version, joinedVersion);
+  const first = countThrough(track, after);
+  const end = countThrough(track, version);
+  const changes: Change[] = [];
+  for (let at = first, bytes = 0; at < end; at++) {
+    const change = track.log.changeAt(track.addresses[at] as number);
+    // A revision cannot point between the changes of one entry.
+    if (bytes >= pageBytes && change.version !== changes.at(-1)?.version) break;
+    changes.push(change);
+    bytes += changeBytes(change);
+  }
+  const cutAt = first + changes.length < end ? changes.at(-1)?.version : undefined;
+  const isLast = cutAt === undefined && followed === undefined && version === owner.version;
+  return { endHash, through: cutAt ?? version, changes, isLast };
+}
+
+/** The position in `addresses` of the first change that is kept and has a higher version. */
+function countThrough({ log, addresses }: Track, version: number): number {
+  return countBefore(
+    addresses,
+    (address) => !log.has(address) || log.versionAt(address) <= version,
+  );
+}

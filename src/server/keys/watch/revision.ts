@@ -1,0 +1,70 @@
+// A revision says for every hash up to which version a watcher has seen the changes of its keys.
+// The versions of a hash only grow, also through splits and merges, so a revision names no
+// partition and means the same on every node. As text it is base64url of: the format (u8, 1); a
+// hash of the cluster's id (u32); one member's replica id (varint) and directory id (u32); the
+// spans of the versions (`writeSpans`).
+
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
+import { evenSpans, readSpans, type Spans, writeSpans } from '../../../base/hash-spans.ts';
+import { hashOfKey } from '../../../index.ts';
+
+const format = 1;
+
+export type Revision = Spans;
+
+/**
+ * The cluster, as a node's status has it. A cluster that is formed again has the same id, but other
+ * directories for its replica ids.
+ */
+export interface Issuer {
+  readonly clusterId: string;
+  readonly roster: readonly {
+    readonly replicaId: number;
+    readonly directoryId?: number | undefined;
+  }[];
+}
+
+/** The revision before the first write. */
+export function firstRevision(): Revision {
+  return evenSpans(0);
+}
+
+export function formatRevision(revision: Revision, { clusterId, roster }: Issuer): string {
+  const writer = new ByteWriter(64);
+  writer.uint8(format);
+  writer.uint32(hashOfKey(clusterId));
+  const witness = roster.find(({ directoryId }) => directoryId !== undefined);
+  writer.varint(witness?.replicaId ?? 0);
+  writer.uint32(witness?.directoryId ?? 0);
+  writeSpans(writer, revision);
+  return Buffer.from(writer.finish()).toString('base64url');
+}
+
+/** @throws INVALID_ARGUMENT, REVISION_GONE it is from another cluster */
+export function parseRevision(text: string, { clusterId, roster }: Issuer): Revision {
+  if (text === '0') return firstRevision();
+  try {
+    const bytes = Buffer.from(text, 'base64url');
+    const reader = new ByteReader(bytes);
+    if (bytes.toString('base64url') !== text || reader.uint8() !== format)
+      throw new MalformedBytesError('unknown format');
+    const isOwn = reader.uint32() === hashOfKey(clusterId);
+    const [replicaId, directoryId] = [reader.varint(), reader.uint32()];
+    const witness = roster.find((member) => member.replicaId === replicaId);
+    const revision = readSpans(reader);
+    if (reader.remaining > 0) throw new MalformedBytesError('bytes follow the spans');
+    if (isOwn && (witness?.directoryId ?? directoryId) === directoryId) return revision;
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw invalidArgument('from', 'a revision is the id of an event of a watch, or 0');
+  }
+  throw revisionGone('it is from another cluster');
+}
+
+export function revisionGone(reason: string): KommanderError {
+  return new KommanderError(
+    `the watch cannot continue from its revision: ${reason}; begin again with a list of the keys`,
+    { code: 'REVISION_GONE', details: { reason } },
+  );
+}
