@@ -18,7 +18,7 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/client/core/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
   'src/cli/demo/': 'drives real processes from outside, and measures them',
-  'src/server/api.ts': 'bounds how long real sockets may take to drain',
+  'src/http/api.ts': 'bounds how long real sockets may take to drain',
   'src/server/keys/routes/leases.ts': 'draws the id of a lease, which is its secret',
   'src/server/serve/serve.ts': 'bounds the end of a real process',
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',

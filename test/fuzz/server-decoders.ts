@@ -19,7 +19,6 @@ import { jsonOf } from '../../src/net/index.ts';
 import { checkedCall } from '../../src/recipes/node/serving.ts';
 import {
   commandOf,
-  isGroup,
   parseGroup,
   parseOperation,
 } from '../../src/server/keys/routes/batch-operations.ts';
@@ -187,7 +186,7 @@ export const serverDecoders: readonly Decoder[] = [
     ].map(textSample),
     decode(bytes) {
       const operations = parseBatch(bytes).flatMap((each) =>
-        isGroup(each) ? parseGroup(each).writes : parseOperation(each),
+        each.op === 'group' ? parseGroup(each).writes : parseOperation(each),
       );
       for (const operation of operations) if (operation.op === 'put') commandOf(operation);
     },

@@ -11,6 +11,7 @@ import { commitTransaction } from '../../src/server/keys/routes/transacting.ts';
 import { listEntries } from '../../src/server/keys/store/entry-listing.ts';
 import { entryChangesMax } from '../../src/server/keys/store/extended-command.ts';
 import { answeredEntries } from '../../src/server/keys/store/requests.ts';
+import { writerOf } from '../support/key-writer.ts';
 import { text } from '../support/node-cluster.ts';
 import { sized } from '../support/test-size.ts';
 import { type WatchCluster, watchCluster } from '../support/watch-cluster.ts';
@@ -25,7 +26,7 @@ function numbered(count: number, prefix = 'key-'): string[] {
 function putAll(node: KommanderNode, keys: readonly string[], options: WriteOptions = {}) {
   const success = keys.map((key) => ({ kind: 'put', key, value: text('') }) as const);
   const transaction = { kind: 'transaction', conditions: [], success, failure: [] } as const;
-  return commitTransaction(node, transaction, options);
+  return commitTransaction(writerOf(node), transaction, options);
 }
 
 async function keysIn(cluster: WatchCluster): Promise<string[]> {
@@ -75,7 +76,7 @@ test('a delete misses no key during splits and merges, and its late repetition d
   for (let at = 0; at < keys.length; at += 125)
     await cluster.drive(putAll(node, keys.slice(at, at + 125)));
   const range = { prefix: 'key-', from: 'key-0001', before: 'key-5999' };
-  const remove = (at: KommanderNode) => deleteKeys(at, range, { idempotencyKey: 'once' });
+  const remove = (at: KommanderNode) => deleteKeys(writerOf(at), range, { idempotencyKey: 'once' });
   const changes = node.splitPartition(1).then(() => node.mergePartitions(2, 1));
   const [result] = await cluster.drive(Promise.all([remove(outside), changes]));
   assert.deepEqual(result, { deleted: keys.length - 2, cursor: undefined });
@@ -90,7 +91,11 @@ test('a delete that has used up its steps says where to continue (slow)', async 
   await cluster.writeAll(numbered(100), 'x');
   const remove = (cursor: number | undefined, sequence: number) =>
     cluster.drive(
-      deleteKeys(cluster.node('a'), { ...everything, cursor }, { idempotencyKey: 'k', sequence }),
+      deleteKeys(
+        writerOf(cluster.node('a')),
+        { ...everything, cursor },
+        { idempotencyKey: 'k', sequence },
+      ),
     );
   const { deleted, cursor } = await remove(undefined, 1);
   assert.ok(cursor !== undefined && deleted < 100);

@@ -10,7 +10,7 @@ import {
   type RouteContext,
 } from '../../net/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from '../../node/shared/api/node.ts';
-import type { Served } from '../group.ts';
+import type { Attached } from '../group.ts';
 import { pagePartitions, readinessReasonsMax } from '../limits.ts';
 
 /** The page that the parameters `from` and `limit` select. @throws INVALID_ARGUMENT */
@@ -23,7 +23,7 @@ export function pageOf(context: RouteContext, defaultLimit: number): Required<St
   };
 }
 
-export function getStatus(served: Served, context: RouteContext): Answer {
+export function getStatus(served: Attached, context: RouteContext): Answer {
   const { partitions, endpoint, nodeId, clusterId, incarnation, state, ...rest } =
     served.node.status(pageOf(context, Number.MAX_SAFE_INTEGER));
   return jsonAnswer(200, {
@@ -71,7 +71,7 @@ export function getStatus(served: Served, context: RouteContext): Answer {
 }
 
 /** Live: the process answers, and its node has not failed. */
-export function getHealth(served: Served): Answer {
+export function getHealth(served: Attached): Answer {
   const { state, nodeId, roster } = served.node.status({ limit: 0 });
   const { phase = 'member' } = roster.find((member) => member.nodeId === nodeId) ?? {};
   const health = { status: state, ...(phase !== 'member' && { phase }) };
@@ -82,7 +82,7 @@ export function getHealth(served: Served): Answer {
  * Ready: restored, a member with its replicas, and each of them knows its leader and has caught up
  * since the start; and the node keeps up.
  */
-export async function getReadiness(served: Served): Promise<Answer> {
+export async function getReadiness(served: Attached): Promise<Answer> {
   const { hasReplicas, reasons } = await replicaProblems(served);
   const status = served.node.status({ limit: 0 });
   const { state } = status;
@@ -99,7 +99,7 @@ export async function getReadiness(served: Served): Promise<Answer> {
 async function replicaProblems({
   node,
   catchUp,
-}: Served): Promise<{ hasReplicas: boolean; reasons: string[] }> {
+}: Attached): Promise<{ hasReplicas: boolean; reasons: string[] }> {
   const reasons: string[] = [];
   let hasReplicas = false;
   for (let fromPartition = 0; reasons.length < readinessReasonsMax; await nextTurn()) {
@@ -114,7 +114,7 @@ async function replicaProblems({
 
 function problemOf(
   { partitionId, hasReplica, leader, stopped }: PartitionStatus,
-  catchUp: Served['catchUp'],
+  catchUp: Attached['catchUp'],
 ): string | undefined {
   // The status has the reason; unlike this route, it needs authentication.
   if (stopped !== undefined) return `partition ${partitionId} has stopped`;

@@ -7,9 +7,10 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { type Keys, limitedCaller } from '../../../src/http/caller.ts';
-import { httpRoutes } from '../../../src/http/operators/routes.ts';
+import { operatorRoutes } from '../../../src/http/operators/routes.ts';
 import { parseTokens, prefixesMax } from '../../../src/http/token-lines.ts';
 import { recipeRoutes } from '../../../src/recipes/http/routes.ts';
+import { serverGroups } from '../../../src/server/api.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
 import { eventually, isReady, serveOptions } from '../support.ts';
@@ -39,6 +40,7 @@ const samples: Readonly<Record<string, { read?: Sample[]; write?: Sample[] }>> =
       },
     ],
   },
+  'POST /v1/batch': { read: [(key) => ['/v1/batch', [{ op: 'get', key }]]] },
   'POST /v1/recipes': {
     read: [(name) => ['/v1/recipes', { op: 'recipe', call: { kind: 'lock.holder', name } }]],
     write: [
@@ -140,7 +142,9 @@ async function denialOf(token: string, line: string, body?: unknown): Promise<st
 }
 
 test('a route is closed to limited tokens unless this file says that it is open (slow)', async () => {
-  for (const route of Object.keys(httpRoutes)) {
+  for (const route of [operatorRoutes, ...serverGroups].flatMap(({ routes }) =>
+    Object.keys(routes),
+  )) {
     if (forEverybody.includes(route)) continue;
     const line = route.replace(/\{\w+\}/, '1');
     const isOpen = forEveryToken.includes(route);

@@ -17,6 +17,7 @@ import {
 import { KeyValueMachine } from '../../../src/server/keys/store/machine.ts';
 import type { TransactionResult } from '../../../src/server/keys/store/transaction.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { writerOf } from '../../support/key-writer.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 
 const counters = {
@@ -97,7 +98,9 @@ async function transfer(book: Book, client: ModelClient<KeyValueMachine>): Promi
     await run.sleep(oneOf(random, [0, 0, 10, 200]));
     const wasApplied = results[id] !== undefined;
     const options = { idempotencyKey: `transfer ${id}` };
-    const answer = await client.call(({ node }) => commitTransaction(node, transaction, options));
+    const answer = await client.call(({ node }) =>
+      commitTransaction(writerOf(node), transaction, options),
+    );
     if (answer.kind === 'failed' && answer.error.code === 'CROSS_PARTITION') {
       run.count('apart');
       run.check(!wasApplied, onceRule, () => `transfer ${id} was applied, and is then refused`);
