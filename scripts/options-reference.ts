@@ -16,7 +16,7 @@ const links: Readonly<Record<string, string>> = {
   discovery: '[discovery](#discovery)',
   security: '[security](#security)',
   checkpointBytes: '[checkpoints](../build/bytes-and-adapters.md#how-long-the-log-gets)',
-  splitBytes: '[the rules](../operate/partitions.md#let-the-server-do-it)',
+  splitBytes: '[the rules](../operate/partitions.md#automatic-splits-and-merges)',
   wal: '[log stores](options.md#log-stores)',
   protocolVersionMax: '[versions](../internals/wire-format.md#versions)',
 };

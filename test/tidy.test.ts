@@ -64,6 +64,7 @@ const forPrograms = [
   'processes/index',
   'client/protocol/',
   'http',
+  'resizing',
   'recipes',
   'recipes/http',
 ];
@@ -101,6 +102,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'transport/network-transport',
     'client/protocol/',
   ],
+  resizing: ['base', 'ports', 'node'],
   start: [
     'base',
     'ports',
@@ -111,6 +113,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'node',
     'worker',
     'http/option',
+    'resizing',
+    'typed/validation',
     'processes/index',
   ],
   offline: ['base', 'typed', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
@@ -194,7 +198,10 @@ test('the server uses the library through its public entries and src/offline alo
   const server = { path: 'src/server/main.ts', lines: [] };
   const reachable = code
     .map((file) => file.path)
-    .filter((target) => !/^src\/(?:server|cli|http|base|recipes|client\/protocol)\//.test(target))
+    .filter(
+      (target) =>
+        !/^src\/(?:server|cli|http|resizing|base|recipes|client\/protocol)\//.test(target),
+    )
     .filter((target) => mayImport(server, target) && !publicEntries.includes(target.slice(4, -3)));
   assert.deepEqual(reachable, [
     'src/net/index.ts',

@@ -299,7 +299,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   NODE_REMOVED: entry(
     false,
     true,
-    'The node was removed from its cluster; its data is kept. To bring it back, start it with an empty data directory and `--join`. A write that was handed over before may still commit.',
+    'The node was removed from its cluster; its data is kept. To bring it back, start it with an empty data directory and the option `join` (`--join`). A write that was handed over before may still commit.',
   ),
   NODE_ID_TAKEN: entry(
     false,

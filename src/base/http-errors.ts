@@ -113,7 +113,7 @@ export const nodePortHeader = 'kommander-node-port';
 
 /** What to tell a client that has called the port for nodes instead of the HTTP API. */
 export const nodePortAdvice =
-  'the port at which a node listens for other nodes (--listen); the HTTP API has another address (--http, by default port 7101)';
+  'the port at which a node listens for other nodes (--listen); the HTTP API has another address (the option http, or --http, by default port 7101)';
 
 /** What to check when a port closes the connection of a node without an answer. */
 export const portAdvice =

@@ -55,3 +55,12 @@ export const servedRows: Readonly<ServedRows> = {
   memoryBytesMax: { min: 0, max: 1_099_511_627_776, byDefault: 0 },
   quotaBytes: { min: 0, max: 1_099_511_627_776, byDefault: 0 },
 };
+
+/** The limits of automatic splits and merges. */
+export const resizeRows: Readonly<
+  Record<'splitBytes' | 'splitWritesPerSecond' | 'partitionsMin', IntegerRule>
+> = {
+  splitBytes: { min: 65_536, max: 1_099_511_627_776 },
+  splitWritesPerSecond: { min: 10, max: 10_000_000 },
+  partitionsMin: { min: 1, max: servedRows.partitions.max },
+};

@@ -53,13 +53,15 @@ export interface HttpApiOptions<Given = unknown> {
 export interface HttpApi<Given = unknown> {
   /** Where the API listens; empty if it does not. */
   readonly endpoint: Endpoint;
+  /** At which this machine reaches it. */
+  readonly url: string | undefined;
   /**
    * Begins to serve the node; until then everything but `/healthz` is answered with
    * SERVER_STARTING.
    */
   attach(attached: Attached & Given): void;
   /** Answers a request that another server has taken. Never rejects. */
-  take(request: IncomingMessage, response: ServerResponse): Promise<void>;
+  readonly take: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
   /**
    * Reads other credentials of the same kinds, and returns the function that puts them to use.
    * @throws INVALID_OPTION
@@ -159,6 +161,7 @@ async function openApi<Given>(
 
   return {
     endpoint,
+    url: listen && `${tls ? 'https' : 'http'}://${endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:')}`,
     attach: (attached) => mounts.attach(attached),
     take: (request, response) => take(request, response),
     async prepare(credentials) {

@@ -58,7 +58,6 @@ export async function openWithPort(
   const { listen, tokens, tls, origins, path = '', insecure } = checkedHttp(http);
   const start = { nodeId: options.nodeId, waitReason: undefined, isRefused: false };
   const { mode = 'tls', ...files } = tls ?? {};
-  const machines = Object.values(options.machines ?? {}) as (MachineWithRoutes | undefined)[];
   const api = await openHttpApi({
     listen: listen?.replace(/^:(?=\d+$)/, '0.0.0.0:'),
     tokens:
@@ -68,22 +67,28 @@ export async function openWithPort(
     insecure,
     optionNames,
     start,
-    groups: await Promise.all(machines.flatMap((machine) => machine?._routes?.() ?? [])),
+    groups: await groupsOf(options.machines),
     clock: options.clock,
     observer: guardedObserver(options.logger ?? (() => {})),
   });
   const { node, close } = await openBehindPort({ api, start, options, open, givenFor: () => ({}) });
-  const host = api.endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:');
-  const url = listen === undefined ? undefined : `${tls ? 'https' : 'http'}://${host}`;
   const handler = (request: IncomingMessage, response: ServerResponse): Promise<void> =>
     takeMounted({ api, path }, request, response);
-  return Object.assign(node, { http: { url, handler }, close, [Symbol.asyncDispose]: close });
+  return Object.assign(node, {
+    http: { url: api.url, handler },
+    close,
+    [Symbol.asyncDispose]: close,
+  });
+}
+
+/** The routes that machines bring. The node has not checked the machines yet. */
+export function groupsOf(machines: NodeOptions['machines']): Promise<RouteGroup[]> {
+  const given = new Set(Object.values(machines ?? {}) as (MachineWithRoutes | undefined)[]);
+  return Promise.all([...given].flatMap((machine) => machine?._routes?.() ?? []));
 }
 
 /** @throws INVALID_OPTION */
 function checkedHttp(http: HttpOptions): HttpOptions {
-  if (!isObject(http))
-    throw invalidOption('http', "must be an object, such as { listen: ':7101' }");
   settingsOf(httpOptionTable, http, { prefix: 'http.' });
   if (http.tls !== undefined && http.listen === undefined)
     throw invalidOption(

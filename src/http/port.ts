@@ -41,6 +41,7 @@ export async function openBehindPort<Given>(
     await api.close();
     throw error;
   });
+  Object.assign(node, { http: { url: api.url, handler: api.take } });
   const catchUp = newCatchUp(node);
   // The transport of a node in a worker thread is never opened in this thread.
   const isFound = (): boolean => worker === true || hasBeenFound(transport);

@@ -1,7 +1,10 @@
-// The HTTP API of `kommander serve`: the port of any node, with the routes of keys and recipes.
+// The HTTP API of `kommander serve`: the port of any node, with the routes of keys and recipes,
+// or with those of the machines of a file.
 
 import { type HttpApi, type HttpApiOptions, openHttpApi } from '../http/api.ts';
 import type { RouteGroup } from '../http/group.ts';
+import { groupsOf } from '../http/option.ts';
+import type { MachineFactory } from '../index.ts';
 import { recipeGroup } from '../recipes/http/group.ts';
 import { keyRoutes } from './keys/routes/group.ts';
 import type { KeyStore } from './keys/routes/state.ts';
@@ -21,4 +24,12 @@ export const flagNames = {
 /** As `openHttpApi`. */
 export function openServerApi(options: ServerApiOptions): Promise<ServerApi> {
   return openHttpApi({ ...options, groups: serverGroups, optionNames: flagNames });
+}
+
+/** As `openHttpApi`. */
+export async function openServicesApi(
+  options: ServerApiOptions,
+  machines: Readonly<Record<string, MachineFactory>>,
+): Promise<HttpApi> {
+  return openHttpApi({ ...options, groups: await groupsOf(machines), optionNames: flagNames });
 }

@@ -45,7 +45,9 @@ export function sqlite(options: SqliteOptions): () => Database {
     check: checkMigration,
     open: (versions, instance) => new SqliteStore(versions, instance, canSplit),
   };
-  return Object.assign(() => databaseOf(() => undefined), { [storageKey]: storage });
+  // By `_shape`, `kommander serve --watch` tells that the tables were edited.
+  const _shape = JSON.stringify(checked);
+  return Object.assign(() => databaseOf(() => undefined), { [storageKey]: storage, _shape });
 }
 
 /** The client for Drizzle's synchronous driver, `drizzle-orm/durable-sqlite`. */

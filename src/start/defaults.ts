@@ -14,7 +14,7 @@ import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
 import { limitRepeats } from '../time/repeats.ts';
 import { stateFolderName } from '../wal/directory/store-directory.ts';
-import { directoryOptionTable, type StartOptions } from './options.ts';
+import { directoryOptionTable, type StartOptions, servingOptionTable } from './options.ts';
 
 /** The id of a node that was given none. */
 const developmentId = 'local';
@@ -22,7 +22,7 @@ const developmentId = 'local';
 /** @throws INVALID_OPTION */
 export async function withDefaults(given: StartOptions): Promise<NodeOptions> {
   const { data, secret, security, authenticate, ...options } = { ...given };
-  checkGiven({ ...directoryOptionTable, ...nodeOptionTable }, options);
+  checkGiven({ ...directoryOptionTable, ...servingOptionTable, ...nodeOptionTable }, options);
   settingsOf(directoryOptionTable, { data, secret, security, authenticate });
   const place = options.nodeId === undefined ? alone(options) : inCluster(options.nodeId, options);
   const logger = options.logger ?? limitRepeats(standardErrorLog(place.nodeId));

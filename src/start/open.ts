@@ -1,11 +1,18 @@
 // The public `openNode`. It completes the options of a node that has `data`, and decides in which
-// thread the node runs. The folders `worker` and `http` are loaded only for their options.
+// thread the node runs. The folders `worker`, `http` and `resizing` are loaded only for their options.
 
+import { settingsOf } from '../base/option-table.ts';
 import { openNode as openInThisThread } from '../node/node.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
+import { withAdviceOnPort } from './advice.ts';
 import { withDefaults } from './defaults.ts';
-import type { DirectoryOptions, PortOptions, StartOptions } from './options.ts';
+import {
+  type DirectoryOptions,
+  type ServingOptions,
+  type StartOptions,
+  servingOptionTable,
+} from './options.ts';
 
 /**
  * Opens a node that keeps everything in the directory `data`. Without `nodeId` it is a cluster of
@@ -26,17 +33,24 @@ export function openNode(options: StartOptions): Promise<KommanderNode>;
  * type allows it: the compiler reports only the last overload, and should not blame `data` there.
  */
 export function openNode(
-  options: NodeOptions & Partial<DirectoryOptions> & PortOptions,
+  options: NodeOptions & Partial<DirectoryOptions> & ServingOptions,
 ): Promise<KommanderNode>;
 export async function openNode(
-  all: (StartOptions | NodeOptions) & PortOptions,
+  all: (StartOptions | NodeOptions) & ServingOptions,
 ): Promise<KommanderNode> {
-  const { http, ...others } = { ...all };
-  const given = http === undefined && !('http' in Object(all)) ? all : others;
+  const isServing = ([name]: [string, unknown]): boolean => Object.hasOwn(servingOptionTable, name);
+  const entries = Object.entries({ ...all });
+  const own = entries.filter(isServing);
+  const { http, ...limits } = settingsOf(servingOptionTable, Object.fromEntries(own));
+  const others = Object.fromEntries(entries.filter((each) => !isServing(each))) as object;
+  const given = own.length === 0 ? all : (others as typeof all);
   const options = hasAdapters(given) ? given : await withDefaults(given);
-  if (http === undefined) return openInAnyThread(options);
+  const open = Object.values(limits).every((limit) => limit === undefined)
+    ? openInAnyThread
+    : (await import('./resized.ts')).resizingOpener(limits, options, openInAnyThread);
+  if (http === undefined) return withAdviceOnPort(await open(options));
   const { openWithPort } = await import('../http/option.ts');
-  return openWithPort(http, options, openInAnyThread);
+  return openWithPort(http, options, open);
 }
 
 async function openInAnyThread(options: NodeOptions): Promise<KommanderNode> {

@@ -1,6 +1,7 @@
 // The options of a node that has a data directory: their public type, and the table of those that
 // `NodeOptions` lacks. `defaults.ts` turns them into `NodeOptions`.
 
+import { resizeRows } from '../base/node-limits.ts';
 import { aFunction, aPath, type OptionTable } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
 import type { HttpOptions } from '../node/shared/api/http.ts';
@@ -13,17 +14,32 @@ type Derived = 'nodeId' | 'listen' | 'wal' | 'transport';
 /** The options of `openNode` with a data directory. Every other option overrides its default. */
 export interface StartOptions
   extends DirectoryOptions,
-    PortOptions,
+    ServingOptions,
     Omit<NodeOptions, Derived>,
     Partial<Pick<NodeOptions, Derived>> {}
 
-export interface PortOptions {
+/** What runs beside a node, and uses only its public methods. */
+export interface ServingOptions {
   /**
    * Gives the node [an HTTP port](docs/build/client.md): for its services, the dashboard, probes,
    * metrics and the command line.
    */
   readonly http?: HttpOptions | undefined;
+  /**
+   * [Splits a partition](docs/operate/partitions.md#automatic-splits-and-merges) of a keyed service
+   * whose state is larger, and merges small ones. The same on every node.
+   */
+  readonly splitBytes?: number | undefined;
+  /** Likewise for a partition that has more commands in a second. */
+  readonly splitWritesPerSecond?: number | undefined;
+  /** Automatic merges leave each service this many partitions. Default: `partitions`, or 1. */
+  readonly partitionsMin?: number | undefined;
 }
+
+export const servingOptionTable: OptionTable<ServingOptions> = {
+  http: { expected: "an object, such as { listen: ':7101' }", accepts: isObject, isSecret: true },
+  ...resizeRows,
+};
 
 export interface DirectoryOptions {
   /**

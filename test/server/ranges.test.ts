@@ -11,18 +11,14 @@ import {
 } from '../../src/http/operators/partition-survey.ts';
 import { type KommanderNode, openNode } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
+import { calmPeriods, type ResizeLimits } from '../../src/resizing/plan.ts';
+import { lookMs, looksPerSurvey, resizesMax, startResizing } from '../../src/resizing/resizing.ts';
+import { resizedKeys } from '../../src/server/keys/resizing.ts';
 import { commandEntryType, encodeCommand } from '../../src/server/keys/store/command.ts';
 import { movesMax, surveySizes } from '../../src/server/keys/store/key-partitions.ts';
 import { listAllKeys } from '../../src/server/keys/store/listing.ts';
 import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { answeredKeysMax } from '../../src/server/keys/store/requests.ts';
-import { calmPeriods, type ResizeLimits } from '../../src/server/serve/resize-plan.ts';
-import {
-  lookMs,
-  looksPerSurvey,
-  resizesMax,
-  startResizing,
-} from '../../src/server/serve/resizing.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
@@ -75,8 +71,10 @@ async function openStore(
   t.after(() => finish(node.close()));
   await finish(Promise.all(node.partitionIds().map((id) => node.read(id))));
   const looks = { nowMs: 0, next: (): unknown => undefined };
+  const context = { node, machines, signal: t.signal, limits: { partitionsMin: 1, ...limits } };
   startResizing({
-    ...{ node, machines, signal: t.signal, limits: { partitionsMin: 1, ...limits } },
+    ...context,
+    machine: resizedKeys(context),
     observer: ({ name, fields }) => void events.push(`${name}: ${String(fields.reason)}`),
     clock: {
       monotonicMs: () => looks.nowMs,

@@ -10,7 +10,6 @@ import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { checkDirectory } from '../../net/index.ts';
-import { memberItems, withoutPassword } from '../../server/options/discovery.ts';
 import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import { addClusterCommand, addCommand, addOptions } from '../command.ts';
 import type { HttpReply } from '../remote/http-client.ts';
@@ -18,6 +17,7 @@ import { askedUrl, request } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
+import { restoredText } from '../text/restore.ts';
 
 interface BackupFlags {
   readonly out: string;
@@ -44,7 +44,7 @@ export function addBackupCommands(program: Command): void {
     summary: 'prepare a node of a new cluster from a backup',
     description:
       'Fills the empty data directory of one first member of a new cluster from a backup. Do it for every first ' +
-      'member, with the same backup and the same members, then start them with `kommander serve`. The new cluster ' +
+      'member, with the same backup and the same members, then start them as the command says. The new cluster ' +
       'has an id of its own: nodes of the old one cannot join it.',
     examples: {
       'Prepare node a; then do the same for b and c':
@@ -121,13 +121,13 @@ async function runRestore(
   command: Command,
 ): Promise<void> {
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
-  const { nodeId, discovery, data } = options;
+  const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../server/serve/serve.ts');
   const { name, wal } = await openWal(options, () => {});
   const { restoreBackup } = await import('../../index.ts');
-  const { clusterId, partitions } = await withProgress(command, 'restoring', (progress) =>
+  const restored = await withProgress(command, 'restoring', (progress) =>
     restoreBackup({
       directory: from,
       wal,
@@ -137,13 +137,8 @@ async function runRestore(
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
   );
-  const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
-  show(
-    command,
-    { node: nodeId, clusterId, data, wal: name, partitions, members },
-    () =>
-      `restored node ${nodeId} of cluster ${clusterId}; when every member is, start it with its --security and\n` +
-      `  kommander serve --node-id ${nodeId} --data ${data} --wal ${name} --partitions ${partitions} --members ${memberItems(members).join()}${found}\n`,
+  show(command, { node: nodeId, ...restored, data, wal: name, members }, () =>
+    restoredText(restored, options, name),
   );
 }
 

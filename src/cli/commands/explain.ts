@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
+import { queryOf as queryText } from '../../client/protocol/paths.ts';
 import type { Explanation } from '../../index.ts';
 import { badOption, partitionIn } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
@@ -28,7 +29,8 @@ export function addExplainCommand(program: Command): void {
     },
   })
     .argument('[PARTITION]', 'explain only this partition')
-    .option('--for-key <KEY>', 'explain the partition of this key');
+    .option('--for-key <KEY>', 'explain the partition of this key')
+    .option('--service <NAME>', 'the service that has the key, or whose only partition is meant');
   command.action(async (partition: string | undefined, flags: ExplainFlags) => {
     const path = `/v1/explain${queryOf(partition, flags)}`;
     const explanation = await callRoute<Explanation>(targetOf(command), path).catch(withAdvice);
@@ -41,13 +43,14 @@ export function addExplainCommand(program: Command): void {
 
 interface ExplainFlags {
   readonly forKey?: string;
+  readonly service?: string;
   readonly key?: string;
   readonly certificate?: string;
 }
 
 function queryOf(
   partition: string | undefined,
-  { forKey, key, certificate }: ExplainFlags,
+  { forKey, service, key, certificate }: ExplainFlags,
 ): string {
   if (key !== undefined && certificate === undefined && !existsSync(key))
     throw badOption(
@@ -55,11 +58,16 @@ function queryOf(
       key,
       'it names the key file of --certificate; did you mean --for-key?',
     );
-  if (forKey === undefined)
+  const named = forKey ?? service;
+  if (named === undefined)
     return partition === undefined ? '' : `?partition=${partitionIn(partition)}`;
   if (partition !== undefined)
-    throw badOption('--for-key', forKey, 'name a partition or a key, not both');
-  return `?key=${encodeURIComponent(forKey)}`;
+    throw badOption(
+      forKey === undefined ? '--service' : '--for-key',
+      named,
+      'name a partition or a key, not both',
+    );
+  return queryText({ key: forKey, machine: service });
 }
 
 function withAdvice(error: unknown): never {

@@ -10,6 +10,7 @@ import {
   type ServeOptions,
   serveOptionTable,
 } from '../../server/options/serve.ts';
+import { badOption } from '../arguments.ts';
 import { addCommand, addOptions } from '../command.ts';
 import { demoOptionTable, readDemoOptions } from '../demo/options.ts';
 import { exitCodes, reportFailure } from '../terminal/failure.ts';
@@ -30,13 +31,14 @@ const serveHeadings = {
 export function addServeCommand(program: Command, entryFile: string): void {
   const command = addCommand(program, {
     name: 'serve',
-    summary: 'run one node with a key-value store behind HTTP',
+    summary: 'run one node with your services, or with a key-value store, behind HTTP',
     description:
-      'Runs one node of a cluster with a replicated key-value store behind HTTP. On SIGTERM or SIGINT it completes ' +
+      'Runs one node of a cluster behind HTTP: with the services that FILE exports, or else with a key-value store. On SIGTERM or SIGINT it completes ' +
       'pending requests, hands leadership over and exits with 0. On SIGHUP it reloads its settings.\n\n' +
       'Every option is also an environment variable (KOMMANDER_NODE_ID) and a key of the file (nodeId or node-id). ' +
       'A flag wins over a variable, and a variable over the file. Times and sizes may have units: 5s, 64MiB.',
     examples: {
+      'Develop a service': 'kommander serve ./shop.ts --watch',
       'Start one of three first members':
         'kommander serve --node-id a --http 127.0.0.1:7101 --data ./data/a \\\n' +
         '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
@@ -52,8 +54,11 @@ export function addServeCommand(program: Command, entryFile: string): void {
   });
   addOptions(command, { ...serveOptionTable, config: configOption }, serveHeadings);
   command.option('--check', 'check the options, tokens, certificates and secrets, and exit');
-  command.action(async (flags: Record<string, string | boolean>) => {
-    const sources = { flags, environment: process.env };
+  command.argument('[FILE]', 'a module that exports services');
+  command.action(async (file: string | undefined, flags: Record<string, string | boolean>) => {
+    if (file !== undefined && flags.machines !== undefined)
+      throw badOption('--machines', String(flags.machines), 'FILE is given too: leave one out');
+    const sources = { flags: { machines: file, ...flags }, environment: process.env };
     const options = readServeOptions(sources);
     const isParent = options.nodes !== undefined && ownPosition(process.env) === undefined;
     const several = isParent ? await import('../../server/serve/several-nodes.ts') : undefined;
@@ -62,11 +67,18 @@ export function addServeCommand(program: Command, entryFile: string): void {
       const { checkSecurity } = await import('../../server/serve/security.ts');
       for (const warning of await checkSecurity(options)) note(command, `warning: ${warning}`);
       for (const further of nodes.slice(1)) await checkSecurity(further.options);
+      const { importMachines } = await import('../../server/serve/services.ts');
+      if (options.machines !== undefined) await importMachines(options.machines);
       const verdict = { node: options.nodeId, valid: true };
       show(command, verdict, ({ node }) => `the settings of node ${node} are valid\n`);
       return;
     }
     if (several !== undefined) process.exit(await several.runNodes(options, nodes, entryFile));
+    if (options.watch) {
+      const { isWatched, runWatched } = await import('../../server/serve/watching.ts');
+      const say = (line: string): void => note(command, line);
+      if (!isWatched(process.env)) process.exit(await runWatched(entryFile, say));
+    }
     const { runServe } = await import('../../server/serve/serve.ts');
     // The server's listeners (signals, standard input) must not keep a failed process alive.
     process.exit(

@@ -23,10 +23,11 @@ export function partitionsTable(
 ): string {
   const doubts = state === undefined ? [] : [notRunningLine(node, state)];
   if (state === 'refused') return linesText(doubts);
+  const hasServices = partitions.some(({ machine, range }) => machine !== undefined && range);
   const columns = [
     'partition',
     'hashes',
-    'keys',
+    hasServices ? 'service' : 'keys',
     'bytes',
     'leader',
     'voters',
@@ -36,10 +37,17 @@ export function partitionsTable(
   ];
   const rows = partitions
     .toSorted((one, other) => (one.range?.fromHash ?? hashEnd) - (other.range?.fromHash ?? hashEnd))
+    .toSorted((one, other) =>
+      hasServices ? (one.machine ?? '').localeCompare(other.machine ?? '') : 0,
+    )
     .map((each) => [
       `${each.partition}`,
-      ...(each.machine === undefined
-        ? [hashesText(each), `${each.keys ?? '?'}`, `${each.bytes ?? '?'}`]
+      ...(each.machine === undefined || hasServices
+        ? [
+            hashesText(each),
+            hasServices ? (each.machine ?? '-') : `${each.keys ?? '?'}`,
+            `${each.bytes ?? '?'}`,
+          ]
         : [`(${each.machine})`, '-', '-']),
       each.leader ?? '?',
       listText(each.voters),

@@ -61,7 +61,7 @@ async function compressed({ status, body }: WholeAnswer): Promise<WholeAnswer> {
 
 /** @throws INVALID_ARGUMENT */
 function explainOptionsOf({ query }: RouteContext): ExplainOptions {
-  const { partition, key } = parseQuery(query, ['partition', 'key']);
+  const { partition, key, machine } = parseQuery(query, ['partition', 'key', 'machine']);
   const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
-  return { partitionId: parseInteger('partition', partition, range), key };
+  return { partitionId: parseInteger('partition', partition, range), key, machine };
 }

@@ -28,10 +28,8 @@ const placementFields = {
   ...changeFields,
 };
 
-export async function getPartitions(
-  { node, keyCounts }: Served,
-  context: RouteContext,
-): Promise<Answer> {
+export async function getPartitions(served: Served, context: RouteContext): Promise<Answer> {
+  const { node, keyCounts } = served;
   const { fromPartition, limit } = pageOf(context, pagePartitions);
   const status = node.status({ fromPartition: Math.max(1, fromPartition), limit });
   const { version, keyRouting, partitions, changes } = node.partitionMap();
@@ -46,19 +44,22 @@ export async function getPartitions(
     keyCounts?.survey(ids, context.signal),
   ]);
   const known = new Set(node.partitionIds());
+  const ownBytes = new Map(status.partitions.map((each) => [each.partitionId, each.stateBytes]));
   return jsonAnswer(200, {
     version,
     keyRouting,
     partitions: page.map((info) => {
       const id = info.partitionId;
       const found = known.has(id) ? members.get(id) : undefined;
+      const json = partitionJson(info, served);
+      const isOfService = keyCounts === undefined && json.range !== undefined;
       return {
-        ...partitionJson(info),
+        ...json,
         leader: found && node.leaderOf(id),
         voters: found?.voters,
         learners: found?.learners,
         keys: sizes?.get(id)?.keyCount,
-        bytes: sizes?.get(id)?.stateBytes,
+        bytes: isOfService ? ownBytes.get(id) : sizes?.get(id)?.stateBytes,
       };
     }),
     changes: changes.map(({ kind, sourceId: source, targetId: target, phase }) => ({
@@ -74,26 +75,32 @@ export async function getPartitions(
   } satisfies PartitionsJson);
 }
 
-export async function createPartition({ node }: Served, context: RouteContext): Promise<Answer> {
-  return changeAnswer(await node.createPartition(await optionsOf(context, placementFields)));
+export async function createPartition(served: Served, context: RouteContext): Promise<Answer> {
+  return changeAnswer(
+    served,
+    await served.node.createPartition(await optionsOf(context, placementFields)),
+  );
 }
 
-export async function removePartition({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function removePartition(served: Served, context: RouteContext): Promise<Answer> {
   const options = await optionsOf(context, changeFields);
-  return changeAnswer(await node.removePartition(Number(context.captured), options));
+  return changeAnswer(served, await served.node.removePartition(Number(context.captured), options));
 }
 
-export async function splitPartition({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function splitPartition(served: Served, context: RouteContext): Promise<Answer> {
   const at = v.exactOptional(v.union([v.number(), v.string()], 'a hash or a key'));
   const options = await optionsOf(context, { at, ...changeFields });
-  return changeAnswer(await node.splitPartition(Number(context.captured), options));
+  return changeAnswer(served, await served.node.splitPartition(Number(context.captured), options));
 }
 
-export async function mergePartitions({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function mergePartitions(served: Served, context: RouteContext): Promise<Answer> {
   const { source, ...options } = await optionsOf(context, { source: someNumber, ...changeFields });
   if (source === undefined)
     throw invalidArgument('body', 'the body must name the partition that ends: {"source": 2}');
-  return changeAnswer(await node.mergePartitions(Number(context.captured), source, options));
+  return changeAnswer(
+    served,
+    await served.node.mergePartitions(Number(context.captured), source, options),
+  );
 }
 
 export async function placePartition({ node }: Served, context: RouteContext): Promise<Answer> {
@@ -135,18 +142,29 @@ export async function setBalance({ node }: Served, context: RouteContext): Promi
   return jsonAnswer(200, settings);
 }
 
-function changeAnswer({ kind, partitionId, partitions, voters, steps }: PartitionChange): Answer {
+function changeAnswer(
+  served: Served,
+  { kind, partitionId, partitions, voters, steps }: PartitionChange,
+): Answer {
   return jsonAnswer(200, {
     kind,
     partition: partitionId,
-    partitions: partitions.map(partitionJson),
+    partitions: partitions.map((info) => partitionJson(info, served)),
     voters,
     steps: stepsJson(steps),
   } satisfies ChangeJson);
 }
 
-function partitionJson({ partitionId, ...info }: PartitionInfo): PartitionJson {
-  return { partition: partitionId, ...info, ...(info.machine && { range: undefined }) };
+/** Programs that read a key-value server take every range for one of its keys. */
+function partitionJson(
+  { partitionId, ...info }: PartitionInfo,
+  { keyCounts }: Served,
+): PartitionJson {
+  return {
+    partition: partitionId,
+    ...info,
+    ...(info.machine && keyCounts && { range: undefined }),
+  };
 }
 
 function moveJson({ partitionId, ...step }: BalanceStep): MoveJson {

@@ -20,7 +20,7 @@ export function startingFindings({ nodeId, waitReason, isRefused }: ServerStart)
       summary: `node ${nodeId} waits to join or form a cluster`,
       evidence: [waitReason],
       nextStep:
-        'Check that --join names the address at which a member listens for nodes, and that members reach this node at --advertise: `kommander doctor` with the options of the node.',
+        'Check that the option join (--join) names the address at which a member listens for nodes, and that members reach this node at advertise (--advertise). `kommander doctor` checks both, given as flags.',
     },
   ];
 }

@@ -104,6 +104,8 @@ export interface RestoreResult {
    * `stateMachine`, the partitions of named machines do not count.
    */
   readonly partitions: number;
+  /** The names that the nodes need in their option `machines`; absent if there are none. */
+  readonly machines?: readonly string[];
 }
 
 /**
@@ -171,7 +173,12 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   }
   const ids = [...system.map.entries.keys()];
   const unnamed = ids.filter((id) => machineField(system.map, id).machine === undefined);
-  return { clusterId: clusterIdOf(genesis), partitions: unnamed.length || ids.length };
+  const machines = system.map.machines.filter((name) => name !== undefined);
+  return {
+    clusterId: clusterIdOf(genesis),
+    partitions: unnamed.length || ids.length,
+    ...(machines.length > 0 && { machines }),
+  };
 }
 
 /** The application's partitions are read twice: to check them, and to store them. */

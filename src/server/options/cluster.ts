@@ -23,6 +23,7 @@ interface ClusterOptions {
   readonly joinAs?: MemberRole | undefined;
   readonly bootstrapExpect?: number | undefined;
   readonly partitions?: number | undefined;
+  readonly machines?: string | undefined;
 }
 
 /**
@@ -80,8 +81,8 @@ function searchProblem(
  */
 export function clusterOptionsOf(options: ClusterOptions): Partial<NodeOptions> {
   const { nodeId, advertise, members, join, joinAs, bootstrapExpect } = options;
-  const mayForm = members !== undefined || bootstrapExpect !== undefined;
-  const partitions = options.partitions ?? (mayForm ? usualPartitionCount : undefined);
+  const formsKeys = (members ?? bootstrapExpect) !== undefined && options.machines === undefined;
+  const partitions = options.partitions ?? (formsKeys ? usualPartitionCount : undefined);
   return {
     discovery: discoveryFor(options.discovery, members ?? { [nodeId]: advertise }),
     joinTimeoutMs,

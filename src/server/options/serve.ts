@@ -8,7 +8,7 @@
 import { join, parse } from 'node:path';
 import { must } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
-import { servedRows as node } from '../../base/node-limits.ts';
+import { servedRows as node, resizeRows } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
@@ -28,6 +28,7 @@ import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
 import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './cluster.ts';
 import { isIdList } from './discovery.ts';
+import { addDevelopmentDefaults, machinesProblem, usualListen } from './machines.ts';
 import {
   badOptions,
   checkOptions,
@@ -69,6 +70,16 @@ export type WalName = (typeof walNames)[number];
  */
 export const serveOptionTable = {
   nodeId: { value: nodeId, help: 'id of this node', isRequired: true },
+  machines: {
+    value: file,
+    help: 'run the services that this module exports, instead of the key-value store',
+    note: 'the same as the argument FILE; without --node-id, the node is a cluster of one for development, with its data in ./data',
+  },
+  watch: {
+    value: switched,
+    help: 'for development: restart when that module, or one that it imports, is edited',
+    byDefault: false,
+  },
   nodes: {
     value: nodeCount,
     help: 'nodes to run on this computer, each in a process of its own',
@@ -156,7 +167,7 @@ export const serveOptionTable = {
   httpToken: { value: secret, help: 'instead of --http-token-file: one token' },
   httpOrigins: {
     value: origins,
-    help: 'origins of the web pages that may use the keys of the HTTP API (CORS): https://app.example.com,…',
+    help: 'origins of the web pages that may call the HTTP API (CORS): https://app.example.com,…',
     otherwise: 'none',
   },
   httpKeepAliveMs: {
@@ -176,7 +187,7 @@ export const serveOptionTable = {
     value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of application partitions that the cluster begins with',
     note: 'the same on every node, also after splits and merges',
-    otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
+    otherwise: `${usualPartitionCount}, or 1 for each service; a node that joins takes the number of its cluster`,
   },
   keyRouting: {
     value: choice('HOW', node.keyRouting.choices),
@@ -208,13 +219,13 @@ export const serveOptionTable = {
   },
   labels: { value: labels, help: 'labels of this node that a partition may ask for: ssd,eu' },
   splitBytes: {
-    value: byteCount(65_536, 1_099_511_627_776),
+    value: byteCount(resizeRows.splitBytes.min, resizeRows.splitBytes.max),
     help: 'split partitions above this size, and merge small ones',
     note: 'the same on every node',
     otherwise: 'off',
   },
   splitWritesPerSecond: {
-    value: integer('N', 10, 10_000_000),
+    value: integer('N', resizeRows.splitWritesPerSecond.min, resizeRows.splitWritesPerSecond.max),
     help: 'split partitions with more writes than this, and merge small ones',
     note: 'the same on every node',
     otherwise: 'off',
@@ -223,7 +234,7 @@ export const serveOptionTable = {
     value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of partitions that automatic merges leave',
     note: 'the same on every node',
-    otherwise: `--partitions, or ${usualPartitionCount}`,
+    otherwise: 'as --partitions',
   },
   quotaBytes: {
     value: byteCount(1_024, node.quotaBytes.max),
@@ -370,6 +381,7 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
     if (typeof option?.value !== 'string' || kind.isVerbatim) continue;
     given.set(name, { ...option, value: plainText(option.value) });
   }
+  addDevelopmentDefaults(given);
   const options = completed(checkOptions(serveOptionTable, given, help));
   if (sources.needsMembers && options.members === undefined)
     throw badOptions([{ name: 'members', problem: '--members is required' }], help);
@@ -429,7 +441,7 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
     return origin === flag ? flag : `${flag} (${origin})`;
   });
   if (contradiction !== undefined) throw badOptions([contradiction], help);
-  const misleading = addressProblem(options, given);
+  const misleading = machinesProblem(options, given) ?? addressProblem(options, given);
   if (misleading !== undefined) throw badOptions([misleading], help);
   if (options.partitionsMin && !options.splitBytes && !options.splitWritesPerSecond) {
     const problem =
@@ -451,7 +463,7 @@ function completed(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
     checked.members === undefined || isIdList(checked.members)
       ? undefined
       : Object.entries(checked.members).find(([id]) => id === checked.nodeId)?.[1];
-  const listen = checked.listen ?? listed ?? '127.0.0.1:8001';
+  const listen = checked.listen ?? listed ?? usualListen;
   return { ...checked, listen, advertise: checked.advertise ?? listed ?? listen };
 }
 

@@ -1,4 +1,4 @@
-// `kommander serve`: one node with a key-value store behind HTTP. It opens the node with the
+// `kommander serve`: one node with services or a key-value store behind HTTP. It opens the node with the
 // adapters that the options name. At the end it refuses new requests, answers pending ones, hands
 // leadership over and closes everything.
 
@@ -10,29 +10,27 @@ import { openBehindPort } from '../../http/port.ts';
 import {
   type Endpoint,
   type KommanderNode,
+  type MachineFactory,
   type NodeOptions,
   type Observer,
   openNode,
   type Wal,
 } from '../../index.ts';
 import { announceReady, inputEnd } from '../../processes/index.ts';
-import { recipeMachine } from '../../recipes/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import { openServerApi } from '../api.ts';
-import { startSweeping } from '../keys/leases/sweeping.ts';
-import { surveySizes } from '../keys/store/key-partitions.ts';
-import { watchedMachines } from '../keys/watch/machines.ts';
-import { Watches } from '../keys/watch/watches.ts';
-import { clusterOptionsOf, usualPartitionCount } from '../options/cluster.ts';
+import { openServerApi, openServicesApi } from '../api.ts';
+import { openKeyStore } from '../keys/opening.ts';
+import { clusterOptionsOf } from '../options/cluster.ts';
 import type { OptionSources, ServeOptions, WalName } from '../options/serve.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
-import { startResizing } from './resizing.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
+import { importMachines } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
+import { fitDirectory } from './watching.ts';
 
 /** Milliseconds after which an orderly shutdown is abandoned. */
 const closeMsMax = 20_000;
@@ -82,55 +80,56 @@ export async function openServer(
   observer: Observer,
   start: Start = newStart(options),
 ): Promise<Server> {
+  const services = options.machines === undefined ? undefined : await servicesOf(options, observer);
   const shares = connectionShares(openFilesMax());
   const transport = openTransport(options, { inboundSessionsMax: shares.node });
-  const api = await openServerApi({
+  const apiOptions = {
     listen: options.http,
     observer,
     origins: options.httpOrigins,
     start,
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
-  });
+  };
+  const ownApi = services && (await openServicesApi(apiOptions, services.machines));
+  const api = ownApi ?? (await openServerApi(apiOptions));
   start.ports = { transport, api };
   const log = await openWal(options, observer).catch(async (error: unknown) => {
     await api.close();
     throw error;
   });
-  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
   const removal = Promise.withResolvers<void>();
-  const { node, close: closeNode } = await openBehindPort({
-    api,
-    start,
-    open: openNode,
-    options: {
-      ...nodeOptionsOf(options),
-      wal: log.wal,
-      transport,
-      stateMachine,
-      machines: { recipes: recipeMachine },
-      listeners: { ...listeners, removed: () => removal.resolve() },
-      logger: observer,
-    },
-    givenFor: (opened) => ({
-      machines,
-      watches: new Watches(opened, systemClock, options.watchesMax),
-      keyCounts: {
-        of: (partitionId) => machines.get(partitionId)?.keyCount,
-        survey: (partitionIds, signal) => surveySizes(opened, partitionIds, signal),
-      },
-    }),
-  });
-  const closing = new AbortController();
-  const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
-  const limits = { ...options, partitionsMin };
-  startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
-  startSweeping({ node, machines, clock: systemClock, observer, signal: closing.signal });
-  const close = (): Promise<void> => {
-    closing.abort();
-    return closeNode();
+  const nodeOptions = {
+    ...nodeOptionsOf(options),
+    wal: log.wal,
+    transport,
+    listeners: { removed: () => removal.resolve() },
+    logger: observer,
   };
+  const { splitBytes, splitWritesPerSecond, partitionsMin } = options;
+  const { node, close } =
+    ownApi === undefined || services === undefined
+      ? await openKeyStore({ api, start, options: nodeOptions }, options)
+      : await openBehindPort({
+          api: ownApi,
+          start,
+          options: { ...nodeOptions, machines: services.machines },
+          open: (given) => openNode({ ...given, splitBytes, splitWritesPerSecond, partitionsMin }),
+          givenFor: () => ({}),
+        });
+  services?.onOpen?.();
   return { node, http: api.endpoint, log, removed: removal.promise, close };
+}
+
+async function servicesOf(
+  { machines: file = '', watch, wal, data }: ServeOptions,
+  observer: Observer,
+): Promise<{ readonly machines: Record<string, MachineFactory>; readonly onOpen?: () => void }> {
+  const machines = await importMachines(file);
+  if (!watch || wal === 'memory' || data === undefined) return { machines };
+  const say = (advice: string): void =>
+    observer({ level: 'warn', name: 'state-put-aside', fields: { advice } });
+  return { machines, onOpen: fitDirectory(data, machines, say) };
 }
 
 export function newStart({ nodeId }: ServeOptions): Start {
@@ -144,7 +143,6 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
     nodeId: options.nodeId,
     listen: options.listen,
     advertise: options.advertise,
-    machinesOnDemand: true,
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,
     checkpointBytes: options.checkpointBytes,

@@ -16,7 +16,7 @@ export type Absent = null | undefined;
 
 export interface PartitionJson {
   readonly partition: number;
-  /** Only the partition of the recipes has a name. It has no range, because it holds no keys. */
+  /** Its name in the option `machines`. A key-value server shows the recipes without a range. */
   readonly machine?: string;
   readonly range: Hashes | Absent;
   readonly rangeVersion: number;

@@ -39,7 +39,7 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
   if (!directory.isEmpty) {
     throw refused(
       nodeId,
-      'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
+      'its directory contains old data; empty the directory, start the node (with the option join or --join, if it formed the cluster alone), then try again',
     );
   }
   const refusal = isConnected(peers, nodeId) ? releaseRefusal(peers, nodeId) : undefined;

@@ -128,7 +128,7 @@ const mutual = {
   'wrong-secret': {
     text: 'does not have the same secret as',
     nextStep:
-      'Give all nodes the same --security and the same secret; compare with `sha256sum FILE`. A changed secret file is read without a restart.',
+      'Give all nodes the same option security (--security) and the same secret; compare with `sha256sum FILE`. A changed secret file is read without a restart.',
   },
   'certificate-refused': {
     text: 'cannot agree on certificates with',
@@ -138,7 +138,7 @@ const mutual = {
   'node-mismatched': {
     text: 'does not have the same cluster, addresses or protocol as',
     nextStep:
-      'Compare --members, --partitions, --security and the release with the other nodes: `kommander doctor` with the options of the node.',
+      'Compare the options members, partitions and security, and the release, with those of the other nodes. `kommander doctor` checks them, given as flags.',
   },
   'connection-dropped': {
     text: 'gets no further than the start of a connection with',

@@ -43,7 +43,7 @@ export function removalFinding(nodeId: NodeId, evidence: string): Finding {
     nodeId,
     summary: `node ${nodeId} was removed from the cluster, and is refused from now on`,
     evidence: [evidence],
-    nextStep: `Nothing, if that was intended. To bring it back, start it on an empty directory: \`kommander serve --node-id ${nodeId} --data DIR --listen HOST:PORT --join HOST:PORT\`.`,
+    nextStep: `Nothing, if that was intended. To bring it back, start ${nodeId} on an empty directory, with the options listen and join (--listen HOST:PORT --join HOST:PORT).`,
   };
 }
 
@@ -113,7 +113,7 @@ function loopFinding({ nodeId, blocked, electionMs }: NodeReport): Finding | und
       `${durationText(blocked.agoMs)} ago its timer was ${durationText(blocked.forMs)} late; the election timeout is ${durationText(electionMs)}`,
     ],
     nextStep:
-      'Look for a lack of processors or for swapping (`vmstat 1`), a paused container, or a long synchronous apply or snapshot. If it cannot be helped, raise --election-ticks on all nodes.',
+      'Look for a lack of processors or for swapping (`vmstat 1`), a paused container, or a long synchronous apply or snapshot. If it cannot be helped, raise the option electionTicks (--election-ticks) on all nodes.',
   };
 }
 
@@ -143,6 +143,6 @@ function formingFinding({ nodeId, state, connections }: NodeReport): Finding | u
         ? `it is not connected to ${listed(missing)}`
         : 'it waits for their answers',
     ],
-    nextStep: 'Start all of them with the same list: `kommander serve --members LIST`.',
+    nextStep: 'Start all of them with the same list in the option members (--members).',
   };
 }

@@ -128,7 +128,7 @@ function leaderless(known: Case, replicas: readonly ReplicaReport[]): Symptom[] 
       partitionId,
       summary: 'no leader is known in',
       evidence: () => `none for ${durationText(forMs)}; ${listed(running.map(stateOf))}`,
-      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. If disks or network are too slow for the election timeout, raise --election-ticks on all nodes.`,
+      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. If disks or network are too slow for the election timeout, raise the option electionTicks (--election-ticks) on all nodes.`,
     },
   ];
 }

@@ -27,8 +27,8 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 const raisings: Readonly<Record<MemoryLimit, string>> = {
   heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
   resident:
-    'Give its container or machine more memory, and raise `--memory-bytes-max` if it has that',
-  quota: 'Restart it with a larger `--quota-bytes`',
+    'Give its container or machine more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
+  quota: 'Restart it with a larger option quotaBytes (--quota-bytes)',
 };
 
 export function memoryFinding({ nodeId, memory, largestStates }: NodeReport): Finding | undefined {

@@ -1,29 +1,22 @@
-// Splits and merges partitions of the key-value store as `resize-plan.ts` decides. The leader of a
-// partition splits it, because it has the keys. Only the leader of partition 0 merges, so that two
-// nodes do not both take the last spare partition.
+// Splits and merges the partitions of one machine as `plan.ts` decides. The leader of a partition
+// splits it. How partitions are measured, and where they are split, depends on the machine.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { isKommanderError } from '../../base/errors.ts';
+import { isKommanderError } from '../base/errors.ts';
+import type { PartitionInfo, PartitionMapInfo } from '../node/shared/api/map.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { PartitionId } from '../ports/wal.ts';
 import {
-  type Clock,
-  hashOfKey,
-  type KommanderNode,
-  type Observer,
-  type PartitionId,
-  type PartitionInfo,
-  type PartitionMapInfo,
-} from '../../index.ts';
-import { keyMapOf, surveySizes } from '../keys/store/key-partitions.ts';
-import type { KeyValueMachine } from '../keys/store/machine.ts';
-import {
+  type Excess,
   excessesOf,
-  isBusy,
-  medianHash,
+  type Measurement,
   nextUsage,
   planMerges,
   type ResizeLimits,
   type Usage,
-} from './resize-plan.ts';
+} from './plan.ts';
 
 /** Milliseconds between two checks ("looks") of the partitions that this node leads. */
 export const lookMs = 5_000;
@@ -35,19 +28,37 @@ export const looksPerSurvey = 12;
 /** Splits, and merges, of one look. They are made one after the other. */
 export const resizesMax = 16;
 const changeMsMax = 60_000;
-const sampleCount = 512;
 /**
  * Partitions that are sampled in one turn of the event loop. Any number of them may be too large
  * and yet have no split.
  */
 const samplesPerTurn = 32;
 
+export type Size = Pick<Measurement, 'bytes' | 'writeCount'>;
+
+/** What resizing needs to know of a machine. */
+export interface ResizedMachine {
+  /** Its name in the option `machines`; absent for `stateMachine`. */
+  readonly name?: string;
+  /** Of this node's replica. */
+  sizeOf(partitionId: PartitionId): Size | undefined;
+  /**
+   * Called at every look at a partition that this node leads.
+   * @returns what tells the hash at which a split lessens an excess, or else why none does
+   */
+  splitterOf(info: PartitionInfo, usage: Usage): (excess: Excess) => number | string;
+  /** The sizes by which this node plans merges. It leaves out those that it does not know. */
+  survey(partitionIds: readonly PartitionId[]): Promise<ReadonlyMap<PartitionId, Size>>;
+  /** Whether this node is the one to merge a neighbour into this partition. */
+  mayMerge(targetId: PartitionId): boolean;
+}
+
 export interface ResizeContext {
   readonly node: Pick<
     KommanderNode,
-    'isLeader' | 'partitionMap' | 'query' | 'splitPartition' | 'mergePartitions'
+    'isLeader' | 'partitionMap' | 'splitPartition' | 'mergePartitions'
   >;
-  readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
+  readonly machine: ResizedMachine;
   readonly limits: ResizeLimits;
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>;
   readonly observer: Observer;
@@ -59,7 +70,7 @@ interface Resizing extends ResizeContext {
   lookCount: number;
   /** The usage of the partitions that this node leads. */
   led: ReadonlyMap<PartitionId, Usage>;
-  /** The usage of all partitions, while this node leads partition 0. */
+  /** The usage by which this node plans merges. */
   surveyed: ReadonlyMap<PartitionId, Usage>;
   /** These partitions are not split before the next survey. */
   readonly postponed: Set<PartitionId>;
@@ -114,9 +125,10 @@ async function look(state: Resizing): Promise<void> {
   if (state.lookCount % looksPerSurvey !== 0) return;
   postponed.clear();
   await survey(state);
-  const merges = planMerges(keyMapOf(node).partitions, state.surveyed, state.limits);
+  const merges = planMerges(mapOf(state).partitions, state.surveyed, state.limits);
   for (const { target, source, reason } of merges.slice(0, resizesMax)) {
-    if (!node.isLeader(0) || !isUnchanged(state, target) || !isUnchanged(state, source)) continue;
+    if (!state.machine.mayMerge(target.partitionId)) continue;
+    if (!isUnchanged(state, target) || !isUnchanged(state, source)) continue;
     const fields = { partitionId: target.partitionId, sourceId: source.partitionId, reason };
     try {
       await node.mergePartitions(target.partitionId, source.partitionId, options);
@@ -129,32 +141,28 @@ async function look(state: Resizing): Promise<void> {
 
 /** Measures the partitions that this node leads. */
 async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
-  const { node, machines, clock, limits } = state;
-  const map = keyMapOf(node);
+  const { node, machine, clock, limits } = state;
   const atMs = clock.monotonicMs();
   const led = new Map<PartitionId, Usage>();
   const splits: PlannedSplit[] = [];
   let sampledCount = 0;
-  for (const info of settledRanges(map)) {
+  for (const info of settledRanges(mapOf(state))) {
     const { partitionId, rangeVersion } = info;
-    const machine = machines.get(partitionId);
-    if (machine === undefined || !node.isLeader(partitionId)) continue;
-    const { stateBytes: bytes, writeCount } = machine;
-    const usage = nextUsage(state.led.get(partitionId), { rangeVersion, atMs, bytes, writeCount });
+    const size = node.isLeader(partitionId) ? machine.sizeOf(partitionId) : undefined;
+    if (size === undefined) continue;
+    const usage = nextUsage(state.led.get(partitionId), { rangeVersion, atMs, ...size });
     led.set(partitionId, usage);
-    const written = machine.sampleWrites(isBusy(usage, limits, 1) ? sampleCount : 0);
+    const splitFor = machine.splitterOf(info, usage);
     if (splits.length === resizesMax || state.postponed.has(partitionId)) continue;
     const choices = excessesOf(usage, limits).map((excess) => {
-      const keys = excess.unit === 'bytes' ? machine.sampleBytes(sampleCount) : written;
-      const hashes = keys.map((key) => hashOfKey(key, map.keyRouting));
       const reason = `it has ${excess.amount} ${excess.unit}, more than ${excess.limit}`;
-      return { info, at: medianHash(hashes, excess), reason };
+      return { info, at: splitFor(excess), reason };
     });
-    const split = choices.find((each): each is PlannedSplit => each.at !== undefined);
+    const split = choices.find((each): each is PlannedSplit => typeof each.at === 'number');
     if (split !== undefined) splits.push(split);
     else if (choices[0] !== undefined) {
       state.postponed.add(partitionId);
-      const reason = `${choices[0].reason}, but most belong to one ${map.keyRouting}`;
+      const reason = `${choices[0].reason}, but ${choices[0].at}`;
       state.observer({
         level: 'warn',
         name: 'partition-not-split',
@@ -168,20 +176,24 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
 }
 
 async function survey(state: Resizing): Promise<void> {
-  const { node, clock, signal } = state;
-  const partitions = node.isLeader(0) ? settledRanges(keyMapOf(node)) : [];
-  const ids = partitions.map(({ partitionId }) => partitionId);
-  const sizes = await surveySizes(node, ids, signal);
+  const { machine, clock } = state;
+  const partitions = settledRanges(mapOf(state));
+  const sizes = await machine.survey(partitions.map(({ partitionId }) => partitionId));
   const atMs = clock.monotonicMs();
   const surveyed = new Map<PartitionId, Usage>();
   for (const { partitionId, rangeVersion } of partitions) {
     const size = sizes.get(partitionId);
     if (size === undefined) continue;
-    // The log index counts the writes, whichever replica answers.
-    const now = { rangeVersion, atMs, bytes: size.stateBytes, writeCount: size.index };
+    const now = { rangeVersion, atMs, ...size };
     surveyed.set(partitionId, nextUsage(state.surveyed.get(partitionId), now));
   }
   state.surveyed = surveyed;
+}
+
+/** The node's map, with only the partitions of the machine. */
+function mapOf({ node, machine }: Resizing): PartitionMapInfo {
+  const map = node.partitionMap();
+  return { ...map, partitions: map.partitions.filter((each) => each.machine === machine.name) };
 }
 
 /** The partitions with keys that take no part in a split or merge. */
@@ -191,8 +203,8 @@ function settledRanges({ partitions, changes }: PartitionMapInfo): PartitionInfo
 }
 
 /** The changes before this one took time, in which somebody else may have changed the range. */
-function isUnchanged({ node }: Resizing, { partitionId, rangeVersion }: PartitionInfo): boolean {
-  return settledRanges(keyMapOf(node)).some(
+function isUnchanged(state: Resizing, { partitionId, rangeVersion }: PartitionInfo): boolean {
+  return settledRanges(mapOf(state)).some(
     (each) => each.partitionId === partitionId && each.rangeVersion === rangeVersion,
   );
 }

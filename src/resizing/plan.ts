@@ -1,11 +1,12 @@
-// When the key-value server splits a partition, and which ones it merges; pure functions. One
+// When a partition is split automatically, and which ones are merged; pure functions. One
 // margin keeps the two apart: each part of a split has at least a quarter of the limit, and a
 // merged partition less than that. So neither undoes the other, and one hot or huge key is never
 // split in vain.
 
-import type { PartitionId, PartitionInfo } from '../../index.ts';
+import type { PartitionInfo } from '../node/shared/api/map.ts';
+import type { PartitionId } from '../ports/wal.ts';
 
-const margin = 4;
+export const margin = 4;
 /** Periods in a row in which a partition is too busy before it is split. */
 const busyPeriods = 2;
 /** Periods in a row in which two partitions are small and calm before they are merged. */

@@ -1,0 +1,23 @@
+// What to do after `kommander restore`: it depends on the program whose backup was restored.
+
+import type { RestoreResult } from '../../index.ts';
+import { memberItems, withoutPassword } from '../../server/options/discovery.ts';
+import type { ServeOptions } from '../../server/options/serve.ts';
+
+/** @param wal the engine of the new store */
+export function restoredText(
+  { clusterId, partitions, machines = [] }: RestoreResult,
+  { nodeId, data, members = [], discovery }: ServeOptions,
+  wal: string,
+): string {
+  const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
+  const flags = `--node-id ${nodeId} --data ${data} --wal ${wal} --partitions ${partitions} --members ${memberItems(members).join()}${found}`;
+  const restored = `restored node ${nodeId} of cluster ${clusterId}; when every member is, start it`;
+  if (machines.every((name) => name === 'recipes'))
+    return `${restored} with its --security and\n  kommander serve ${flags}\n`;
+  return (
+    `${restored} with your program,\nwhich has ${machines.join(', ')} in the option machines. Give openNode its secret, and\n` +
+    `  nodeId: ${JSON.stringify(nodeId)}, data: ${JSON.stringify(data)}, partitions: ${partitions}, members: ${JSON.stringify(members)}\n` +
+    `Or run the file that exports these services:\n  kommander serve FILE ${flags}\n`
+  );
+}

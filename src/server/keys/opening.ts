@@ -1,0 +1,57 @@
+// Opens a node with the key-value store and the recipes behind its port, and starts the store's
+// work in the background.
+
+import { type NodeBehindPort, openBehindPort } from '../../http/port.ts';
+import { openNode } from '../../index.ts';
+import { recipeMachine } from '../../recipes/index.ts';
+import { startResizing } from '../../resizing/resizing.ts';
+import { systemClock as clock } from '../../time/system-clock.ts';
+import { usualPartitionCount } from '../options/cluster.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import { startSweeping } from './leases/sweeping.ts';
+import { resizedKeys } from './resizing.ts';
+import type { KeyStore } from './routes/state.ts';
+import { surveySizes } from './store/key-partitions.ts';
+import { watchedMachines } from './watch/machines.ts';
+import { Watches } from './watch/watches.ts';
+
+/** As `openBehindPort`. */
+export async function openKeyStore(
+  port: Pick<NodeBehindPort<KeyStore>, 'api' | 'start' | 'options'>,
+  options: ServeOptions,
+): ReturnType<typeof openBehindPort> {
+  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
+  const { node, close } = await openBehindPort({
+    ...port,
+    open: openNode,
+    options: {
+      ...port.options,
+      stateMachine,
+      machines: { recipes: recipeMachine },
+      machinesOnDemand: true,
+      listeners: { ...listeners, ...port.options.listeners },
+    },
+    givenFor: (opened) => ({
+      machines,
+      watches: new Watches(opened, clock, options.watchesMax),
+      keyCounts: {
+        of: (partitionId) => machines.get(partitionId)?.keyCount,
+        survey: (partitionIds, signal) => surveySizes(opened, partitionIds, signal),
+      },
+    }),
+  });
+  const closing = new AbortController();
+  const { logger: observer = () => {} } = port.options;
+  const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
+  const limits = { ...options, partitionsMin };
+  const context = { node, machines, limits, clock, observer, signal: closing.signal };
+  startResizing({ ...context, machine: resizedKeys(context) });
+  startSweeping(context);
+  return {
+    node,
+    close() {
+      closing.abort();
+      return close();
+    },
+  };
+}

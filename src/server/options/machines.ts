@@ -1,0 +1,46 @@
+// The options of `kommander serve FILE`: the defaults of a development node, and what does not fit
+// a server that runs services.
+
+import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
+
+/** Where a node listens that neither its options nor the list of members place. */
+export const usualListen = '127.0.0.1:8001';
+/** As `openNode` calls a node without an id, so that both can open its directory. */
+const developmentId = 'local';
+const origin = 'the default for development';
+const clusterNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
+const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];
+
+/** A file of services alone makes a cluster of one. */
+export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
+  if (!given.has('machines') || clusterNames.some((name) => given.has(name))) return;
+  const address = given.get('advertise')?.value ?? given.get('listen')?.value ?? usualListen;
+  given.set('nodeId', { value: developmentId, origin });
+  given.set('members', { value: `${developmentId}=${String(address)}`, origin });
+  if (!given.has('data') && given.get('wal')?.value !== 'memory')
+    given.set('data', { value: './data', origin });
+}
+
+export function machinesProblem(
+  options: {
+    readonly machines?: string | undefined;
+    readonly watch: boolean;
+  },
+  given: ReadonlyMap<string, GivenOption>,
+): OptionProblem | undefined {
+  const { machines, watch } = options;
+  const name = 'watch';
+  if (machines === undefined)
+    return watch
+      ? { name, problem: '--watch needs a file: kommander serve ./shop.ts --watch' }
+      : undefined;
+  const unused = keyStoreNames.find((each) => given.has(each));
+  if (unused !== undefined)
+    return { name: unused, problem: `${flagOf(unused)} has no effect without the key-value store` };
+  if (!watch || given.get('members')?.origin === origin) return undefined;
+  return {
+    name,
+    problem:
+      '--watch is for a development node, which has neither --node-id nor --members. In a cluster, replicas would run different code on the same log: deploy a new version of the service instead',
+  };
+}

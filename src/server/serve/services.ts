@@ -1,0 +1,58 @@
+// Finds the services that a module exports, for `kommander serve FILE`.
+
+import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { KommanderError } from '../../base/errors.ts';
+import { errorCodeOf, stackOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
+import type { MachineFactory } from '../../index.ts';
+
+/** What the server looks at of a result of `defineMachine`. */
+export interface DefinedMachine extends MachineFactory {
+  readonly definition: {
+    readonly version?: number;
+    readonly previous?: DefinedMachine;
+    readonly initial: (() => object) & { readonly _shape?: string };
+  };
+}
+
+/**
+ * The export `machines`, or else each exported result of `defineMachine` under the name of its
+ * export, except for the earlier versions of others.
+ *
+ * @throws INVALID_OPTION
+ */
+export async function importMachines(file: string): Promise<Record<string, MachineFactory>> {
+  const refusal = (problem: string, cause?: unknown): KommanderError =>
+    usageError(`${file} ${problem}`, { option: 'machines', value: file }, cause);
+  if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true)
+    throw refusal('is not a file: name the module that exports your services');
+  const exported = (await import(pathToFileURL(resolve(file)).href).catch((error: unknown) => {
+    // The stack of a missing module is that of Node.js, and tells nothing.
+    const isOfLoader = errorCodeOf(error)?.includes('NOT_FOUND') === true;
+    throw refusal(`cannot be imported: ${isOfLoader ? String(error) : stackOf(error)}`, error);
+  })) as Readonly<Record<string, unknown>>;
+  // `openNode` checks it.
+  if ('machines' in exported) return exported.machines as Record<string, MachineFactory>;
+  const defined = Object.entries(exported).filter((each): each is [string, DefinedMachine] =>
+    isDefined(each[1]),
+  );
+  const earlier = new Set(defined.flatMap(([, machine]) => earlierVersionsOf(machine)));
+  const named = defined.filter(([name, machine]) => name !== 'default' && !earlier.has(machine));
+  if (named.length > 0) return Object.fromEntries(named);
+  throw refusal(
+    'exports no service by name. Write `export const shop = defineMachine(…)`; its data is stored under that name',
+  );
+}
+
+export function isDefined(value: unknown): value is DefinedMachine {
+  return typeof value === 'function' && 'definition' in value;
+}
+
+function earlierVersionsOf({ definition }: DefinedMachine): DefinedMachine[] {
+  const versions: DefinedMachine[] = [];
+  for (let each = definition.previous; each !== undefined; each = each.definition.previous)
+    versions.push(each);
+  return versions;
+}

@@ -1,0 +1,83 @@
+// `kommander serve FILE --watch`. Node.js itself watches the modules, and restarts the server. An
+// orderly stop leaves no command to replay, so edited code begins with the state as it was. Only a
+// state whose shape the edit has changed cannot be used, and is put aside.
+
+import { spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import type { MachineFactory } from '../../index.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { isDefined } from './services.ts';
+import { waitForStop } from './signals.ts';
+
+/** Set for the process that Node.js restarts. */
+const watchedVariable = '_KOMMANDER_WATCHED';
+/** In the data directory: the version and the shape of each service that last ran there. */
+const shapesFile = 'watched.txt';
+
+const notice =
+  'An edit takes effect at once, without a new version. Production needs one for every change of a command: replicas and restarts run the stored commands again, and must get the same results.';
+
+export function isWatched(environment: NodeJS.ProcessEnv): boolean {
+  return environment[watchedVariable] !== undefined;
+}
+
+/** Runs this command line again under the watch of Node.js. @returns its exit code */
+export async function runWatched(entryFile: string, say: (line: string) => void): Promise<number> {
+  say(notice);
+  const flags = [...process.execArgv, '--watch', '--watch-preserve-output'];
+  const child = spawn(process.execPath, [...flags, entryFile, ...process.argv.slice(2)], {
+    env: { ...process.env, [watchedVariable]: '1' },
+    stdio: 'inherit',
+  });
+  const stop = (): void => void child.kill('SIGTERM');
+  void waitForStop(systemClock, false).then(stop);
+  process.on('exit', stop);
+  const [code] = (await once(child, 'exit')) as [number | null];
+  return code ?? 0;
+}
+
+/**
+ * Moves a directory aside if the services no longer fit the states in it.
+ *
+ * @returns the function that notes the present shapes, once the node has opened the directory
+ */
+export function fitDirectory(
+  data: string,
+  machines: Readonly<Record<string, MachineFactory>>,
+  say: (line: string) => void,
+): () => void {
+  const file = join(data, shapesFile);
+  const present = Object.entries(machines).flatMap(([name, machine]) => {
+    if (!isDefined(machine)) return [];
+    const { version = 1, initial } = machine.definition;
+    const shape = initial._shape ?? fieldsOf(initial());
+    return { name, version, digest: hash('sha256', shape) };
+  });
+  const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
+  const [changed] = lines.flatMap((line) => {
+    const [name, version, digest] = line.split(' ');
+    const now = present.find((each) => each.name === name);
+    if (digest === undefined || (now !== undefined && now.version > Number(version))) return [];
+    return now?.version === Number(version) && now.digest === digest ? [] : name;
+  });
+  if (changed !== undefined) {
+    let count = 1;
+    while (existsSync(`${resolve(data)}.${count}`)) count += 1;
+    const aside = `${resolve(data)}.${count}`;
+    renameSync(data, aside);
+    say(
+      `The stored state of "${changed}" does not fit the edited code, so the node begins empty. Its earlier data is in ${aside}. To keep a state, add a version with migrate.`,
+    );
+  }
+  const text = present.map(({ name, version, digest }) => `${name} ${version} ${digest}\n`);
+  return () => writeFileSync(file, text.join(''));
+}
+
+function fieldsOf(state: object): string {
+  const kindOf = (value: unknown): string => Object.prototype.toString.call(value);
+  const fields = Object.entries(state).map(([name, value]) => name + kindOf(value));
+  return kindOf(state) + fields.sort().join();
+}
