@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { evenRanges } from '../cluster/hash-ranges.ts';
-import type { PartitionInfo } from '../index.ts';
+import type { PartitionInfo } from '../node/shared/api/map.ts';
 import { calmPeriods, excessesOf, medianHash, nextUsage, planMerges, type Usage } from './plan.ts';
 
 const limits = { splitBytes: 400, splitWritesPerSecond: 40, partitionsMin: 1 };

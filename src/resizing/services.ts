@@ -9,23 +9,30 @@ import type { PartitionId } from '../ports/wal.ts';
 import { margin, type ResizeLimits } from './plan.ts';
 import { type ResizedMachine, type Size, startResizing } from './resizing.ts';
 
-/** Resizes the machines with these names until the signal fires. */
-export function resizeServices(context: {
+interface ServicesContext {
   readonly node: KommanderNode;
   readonly names: readonly string[];
   readonly limits: ResizeLimits;
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>;
   readonly observer: Observer;
   readonly signal: AbortSignal;
-}): void {
-  for (const name of context.names)
-    startResizing({ ...context, machine: resizedService(context.node, name) });
 }
 
-function resizedService(node: KommanderNode, name: string): ResizedMachine {
+/** Resizes the machines with these names until the signal fires. */
+export function resizeServices(context: ServicesContext): void {
+  for (const name of context.names)
+    startResizing({ ...context, machine: resizedService(context, name) });
+}
+
+function resizedService({ node, limits, signal }: ServicesContext, name: string): ResizedMachine {
+  const { splitBytes = Number.POSITIVE_INFINITY } = limits;
+
   function sizeOf(id: PartitionId): Size | undefined {
     const [own] = node.status({ fromPartition: id, limit: 1 }).partitions;
     if (own?.partitionId !== id || !own.hasReplica) return undefined;
+    // A state in memory is measured when it is encoded. A checkpoint that fails is due again.
+    if (own.role === 'leader' && margin * own.log.bytesSinceCheckpoint > splitBytes)
+      node.checkpoint(id, { signal }).catch(() => {});
     return { bytes: own.stateBytes ?? 0, writeCount: own.lastApplied };
   }
 
@@ -33,7 +40,8 @@ function resizedService(node: KommanderNode, name: string): ResizedMachine {
     name,
     sizeOf,
     // While the load is spread over many keys, all ranges have about the same width. One that has
-    // become much narrower has a few large or busy keys, and further splits would leave them together.
+    // become much narrower has a few large or busy keys, and further splits would leave them
+    // together.
     splitterOf:
       ({ range: { fromHash = 0, endHash = 0 } = {} }) =>
       () => {

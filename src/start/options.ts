@@ -27,12 +27,15 @@ export interface ServingOptions {
   readonly http?: HttpOptions | undefined;
   /**
    * [Splits a partition](docs/operate/partitions.md#automatic-splits-and-merges) of a keyed service
-   * whose state is larger, and merges small ones. The same on every node.
+   * whose state is larger, and merges small ones. The same on every node. Range: 64 KiB to 1 TiB.
    */
   readonly splitBytes?: number | undefined;
-  /** Likewise for a partition that has more commands in a second. */
+  /** Likewise for a partition that has more commands in a second. Range: 10 to 10,000,000. */
   readonly splitWritesPerSecond?: number | undefined;
-  /** Automatic merges leave each service this many partitions. Default: `partitions`, or 1. */
+  /**
+   * Automatic merges leave each service this many partitions. Range: 1 to 65,535. Default:
+   * `partitions`, or 1.
+   */
   readonly partitionsMin?: number | undefined;
 }
 

@@ -7,10 +7,9 @@ import { totalmem } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { parse } from 'yaml';
-import { openServerApi } from '../../src/server/api.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { httpSecurityOf, nodeSecurityOf } from '../../src/server/serve/security.ts';
-import { fakeService } from '../server/fake-node.ts';
+import { fakeService, openFakeApi } from '../server/fake-node.ts';
 import type { Environment } from './container.ts';
 import { checkHeap, heapLimitCode } from './heap.ts';
 import { imageEnvironment } from './image.ts';
@@ -83,7 +82,7 @@ test('the option of the image gives the heap three quarters of the memory', asyn
 });
 
 test('the health check of the image passes only while the node is ready (slow)', async (t) => {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const check = (): Promise<string> =>
     run('env', `KOMMANDER_HTTP=${api.endpoint}`, process.execPath, fileOf('container/health.mjs'));

@@ -175,9 +175,11 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-batch',
-    covers: ['parseBatch', 'parseOperation', 'parseGroup'].map(
-      (name) => `server/keys/routes/batch-operations.ts#${name}`,
-    ),
+    covers: [
+      'http/batch.ts#parseBatch',
+      'server/keys/routes/batch-operations.ts#parseOperation',
+      'server/keys/routes/batch-operations.ts#parseGroup',
+    ],
     form: 'text',
     samples: [
       '[{"op":"put","key":"k","value":"v","ifIndex":3,"idempotencyKey":"i","sequence":1,"ageMs":0}]',

@@ -9,20 +9,20 @@ import { type TestContext, test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import type { HttpLimits } from '../../src/http/limits.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
-import { openServerApi, type ServerApi } from '../../src/server/api.ts';
+import type { ServerApi } from '../../src/server/api.ts';
 import type { WalName } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { sized } from '../support/test-size.ts';
-import { type FakeService, fakeError, fakeService } from './fake-node.ts';
+import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 import { eventually, isReady, serveOptions } from './support.ts';
 
 async function openFake(
   t: TestContext,
   limits: Partial<HttpLimits> = {},
 ): Promise<{ readonly url: string; readonly api: ServerApi; readonly service: FakeService }> {
-  const api = await openServerApi({ listen: '127.0.0.1:0', limits });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', limits });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

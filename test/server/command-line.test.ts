@@ -9,12 +9,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openServerApi } from '../../src/server/api.ts';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
-import { type FakeService, fakeError, fakeService } from './fake-node.ts';
+import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);
@@ -71,7 +70,7 @@ test('a wrong command line exits with 2 and says what would be right (slow)', as
       /--wal: "x" is not valid: expected one of rocksdb, .*\nsee: .* serve --help/,
     ],
     [['serve'], /--node-id is required/],
-    [['serve', 'extra'], /too many arguments/],
+    [['serve', 'shop.ts', 'extra'], /too many arguments/],
     [['demo', '--seconds', 'x'], /--seconds: "x" is not valid/],
     [['demo', '--wal', 'memory', '--kill-leader-every', '5'], /cannot be used with --wal memory/],
     [['dance'], /unknown command 'dance'/],
@@ -181,7 +180,7 @@ test('a key that paths do not have is written and listed; one that is no text is
 });
 
 test('a client command says that nothing listens', async (t) => {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   await api.close();
   const { code, stderr } = await runCommand(['get', 'k', '--http', api.endpoint]);
   assert.match(
@@ -214,7 +213,7 @@ test('commands ask with the token of a file or a variable, and say what is missi
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, 'tokens');
   writeFileSync(file, `# the newest first\n${token}\nan-older-one-of-it\n`);
-  const api = await openServerApi({ listen: '127.0.0.1:0', tokens: { token } });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', tokens: { token } });
   t.after(() => api.close());
   api.attach(fakeService());
   const at = ['--http', api.endpoint];

@@ -3,6 +3,7 @@
 
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
 import { evenRanges } from '../../src/cluster/hash-ranges.ts';
+import { openHttpApi } from '../../src/http/api.ts';
 import type { Attached } from '../../src/http/group.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import type { CommitResult, ReadResult } from '../../src/node/shared/api/calls.ts';
@@ -11,6 +12,8 @@ import type { Route } from '../../src/node/shared/api/routing.ts';
 import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../../src/raft/types.ts';
+import { flagNames, type ServerApi, type ServerApiOptions } from '../../src/server/api.ts';
+import { keyRoutes } from '../../src/server/keys/routes/group.ts';
 import type { KeyStore } from '../../src/server/keys/routes/state.ts';
 import { surveySizes } from '../../src/server/keys/store/key-partitions.ts';
 import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
@@ -327,6 +330,11 @@ export function fakeService(partitionCount = 2): FakeService {
     },
   };
   return service;
+}
+
+/** The API of a server without the recipes, which need a real node. */
+export function openFakeApi(options: ServerApiOptions): Promise<ServerApi> {
+  return openHttpApi({ ...options, groups: [keyRoutes], optionNames: flagNames });
 }
 
 function needsRealNode(): never {

@@ -2,15 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openServerApi } from '../../src/server/api.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { freePorts } from '../support/ports.ts';
-import { type FakeService, fakeService } from './fake-node.ts';
+import { type FakeService, fakeService, openFakeApi } from './fake-node.ts';
 import { assertError } from './http/support.ts';
 import { serveOptions } from './support.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

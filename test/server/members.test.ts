@@ -2,11 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openServerApi } from '../../src/server/api.ts';
-import { type FakeService, fakeError, fakeService } from './fake-node.ts';
+import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

@@ -4,10 +4,9 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { pagePartitions, readinessReasonsMax } from '../../src/http/limits.ts';
-import { openServerApi } from '../../src/server/api.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { type FakeService, fakeError, fakeService } from './fake-node.ts';
+import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 import { ServersInProcess } from './in-process.ts';
 import { eventually, isReady } from './support.ts';
 
@@ -19,7 +18,7 @@ async function printed(url: string, line: string, exitCode = 0): Promise<string>
 }
 
 async function openFake(t: TestContext, count: number): Promise<[string, FakeService]> {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService(count);
   api.attach(service);

@@ -17,7 +17,6 @@ import { repairStore } from '../../src/offline/repair/repair.ts';
 import { openClosedStore } from '../../src/offline/stores/engines.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
-import { openServerApi } from '../../src/server/api.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { factsOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
@@ -29,7 +28,7 @@ import {
 import { runKey } from '../../src/wal/rocksdb/keys.ts';
 import { segmentNumberOf } from '../../src/wal/segment/names.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
-import { fakeService } from '../server/fake-node.ts';
+import { fakeService, openFakeApi } from '../server/fake-node.ts';
 import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
@@ -422,7 +421,7 @@ test('a log whose end is unknown is only replaced with one of a later term, in w
 test('nodes of other clusters, the node itself and peers without the entries are refused; an interrupted replacement is completed (slow)', async (t) => {
   const cluster = await openCluster(t, 1);
   await cluster.write('one', 10);
-  const foreign = await openServerApi({ listen: '127.0.0.1:0' });
+  const foreign = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => foreign.close());
   foreign.attach(fakeService());
   const itself = cluster.url('c');

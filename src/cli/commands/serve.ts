@@ -31,7 +31,7 @@ const serveHeadings = {
 export function addServeCommand(program: Command, entryFile: string): void {
   const command = addCommand(program, {
     name: 'serve',
-    summary: 'run one node with your services, or with a key-value store, behind HTTP',
+    summary: 'run a node with your services or a key-value store',
     description:
       'Runs one node of a cluster behind HTTP: with the services that FILE exports, or else with a key-value store. On SIGTERM or SIGINT it completes ' +
       'pending requests, hands leadership over and exits with 0. On SIGHUP it reloads its settings.\n\n' +

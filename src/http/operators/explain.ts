@@ -15,15 +15,18 @@ import type {
   ExplainOptions,
   Explanation,
 } from '../../node/shared/api/diagnosis.ts';
-import type { HttpRoute } from '../group.ts';
+import type { HttpRoute, Served } from '../group.ts';
 import { startingFindings } from './starting.ts';
 
 const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
 
 export const explainRoute: HttpRoute = {
   isForOperators: true,
-  answer: async ({ node }, context) =>
-    jsonAnswer(200, await node.explain(explainOptionsOf(context))),
+  async answer({ node }, context) {
+    const options = explainOptionsOf(context);
+    const { key, machine = key === undefined ? undefined : onlyMachineOf(node) } = options;
+    return jsonAnswer(200, await node.explain({ ...options, machine }));
+  },
   answerStarting(start, context) {
     explainOptionsOf(context);
     const { nodeId } = start;
@@ -64,4 +67,11 @@ function explainOptionsOf({ query }: RouteContext): ExplainOptions {
   const { partition, key, machine } = parseQuery(query, ['partition', 'key', 'machine']);
   const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
   return { partitionId: parseInteger('partition', partition, range), key, machine };
+}
+
+/** The name of the machine that has all partitions with keys, if there is one. */
+function onlyMachineOf(node: Served['node']): string | undefined {
+  const owners = node.partitionMap().partitions.filter(({ range }) => range !== undefined);
+  const names = new Set(owners.map(({ machine }) => machine));
+  return names.size === 1 ? [...names][0] : undefined;
 }

@@ -9,16 +9,18 @@ const find = openRouter(
     'GET /v1/kv/{key}': 'get',
     'PUT /v1/kv/{key}': 'put',
     'GET /v1/kv': 'list',
+    'GET /v2/{partition}/{key}': 'both',
     'POST /v1/partitions/{partition}/transfer': 'transfer',
   },
   { key: '.*', partition: '\\d{1,10}' },
 );
 
 test('a route is found by method and path, with the text of its parameter', () => {
-  assert.deepEqual(find('PUT', '/v1/kv/a/b%2F'), { route: 'put', captured: 'a/b%2F' });
-  assert.deepEqual(find('GET', '/v1/kv/'), { route: 'get', captured: '' });
-  assert.deepEqual(find('HEAD', '/v1/kv'), { route: 'list', captured: '' });
+  assert.deepEqual(find('PUT', '/v1/kv/a/b%2F'), { route: 'put', captured: 'a/b%2F', further: [] });
+  assert.deepEqual(find('GET', '/v1/kv/'), { route: 'get', captured: '', further: [] });
+  assert.deepEqual(find('HEAD', '/v1/kv'), { route: 'list', captured: '', further: [] });
   assert.equal(find('POST', '/v1/partitions/12/transfer').captured, '12');
+  assert.deepEqual(find('GET', '/v2/7/a/b'), { route: 'both', captured: '7', further: ['a/b'] });
 });
 
 test('an unknown path is refused by name, and another method with those that the path takes', () => {

@@ -24,7 +24,7 @@ export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
 export function machinesProblem(
   options: {
     readonly machines?: string | undefined;
-    readonly watch: boolean;
+    readonly watch?: boolean | undefined;
   },
   given: ReadonlyMap<string, GivenOption>,
 ): OptionProblem | undefined {

@@ -78,7 +78,6 @@ export const serveOptionTable = {
   watch: {
     value: switched,
     help: 'for development: restart when that module, or one that it imports, is edited',
-    byDefault: false,
   },
   nodes: {
     value: nodeCount,

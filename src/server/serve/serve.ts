@@ -1,6 +1,6 @@
-// `kommander serve`: one node with services or a key-value store behind HTTP. It opens the node with the
-// adapters that the options name. At the end it refuses new requests, answers pending ones, hands
-// leadership over and closes everything.
+// `kommander serve`: one node with services or a key-value store behind HTTP. It opens the node
+// with the adapters that the options name. At the end it refuses new requests, answers pending
+// ones, hands leadership over and closes everything.
 
 import { write } from 'node:fs';
 import { must } from '../../base/assert.ts';
@@ -28,7 +28,7 @@ import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
-import { importMachines } from './services.ts';
+import { importMachines, ofKeyStore } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 import { fitDirectory } from './watching.ts';
 
@@ -114,7 +114,10 @@ export async function openServer(
           api: ownApi,
           start,
           options: { ...nodeOptions, machines: services.machines },
-          open: (given) => openNode({ ...given, splitBytes, splitWritesPerSecond, partitionsMin }),
+          open: (given) =>
+            openNode({ ...given, splitBytes, splitWritesPerSecond, partitionsMin }).catch(
+              ofKeyStore,
+            ),
           givenFor: () => ({}),
         });
   services?.onOpen?.();

@@ -3,7 +3,7 @@
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { errorCodeOf, stackOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { MachineFactory } from '../../index.ts';
@@ -44,6 +44,15 @@ export async function importMachines(file: string): Promise<Record<string, Machi
   throw refusal(
     'exports no service by name. Write `export const shop = defineMachine(…)`; its data is stored under that name',
   );
+}
+
+/** Says in the words of the server why a directory cannot be opened with services alone. */
+export function ofKeyStore(error: unknown): never {
+  if (!isKommanderError(error, 'INVALID_OPTION') || error.details.option !== 'stateMachine')
+    throw error;
+  const problem =
+    '--data: the directory has data of the key-value store, or of a program with the option stateMachine; give the services a directory of their own';
+  throw usageError(problem, { option: 'data' }, error);
 }
 
 export function isDefined(value: unknown): value is DefinedMachine {

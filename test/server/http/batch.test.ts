@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { batchLimits, type OutcomeLine } from '../../../src/client/protocol/batch.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
-import { openServerApi, type ServerApiOptions } from '../../../src/server/api.ts';
-import { type FakeService, fakeError, fakeService } from '../fake-node.ts';
+import type { ServerApiOptions } from '../../../src/server/api.ts';
+import { type FakeService, fakeError, fakeService, openFakeApi } from '../fake-node.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError } from './support.ts';
 
@@ -31,7 +31,7 @@ async function fakeServer(
   t: TestContext,
   options: Partial<ServerApiOptions> = {},
 ): Promise<{ url: string; service: FakeService }> {
-  const api = await openServerApi({ listen: '127.0.0.1:0', ...options });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', ...options });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

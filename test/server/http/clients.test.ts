@@ -6,10 +6,9 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
-import { openServerApi } from '../../../src/server/api.ts';
 import { readServeOptions } from '../../../src/server/options/serve.ts';
 import { runCommand } from '../../support/command-line.ts';
-import { fakeService } from '../fake-node.ts';
+import { fakeService, openFakeApi } from '../fake-node.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError, openFixture, type RawClient, rawClient, until } from './support.ts';
 
@@ -55,7 +54,7 @@ test('a write with an Idempotency-Key gets its first answer again, within the li
 });
 
 test('reads and listings pass every consistency on, and a bound only with `bounded`', async (t) => {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);
@@ -204,7 +203,7 @@ test('a client that leaves before its stream begins is no error, and the stream 
 });
 
 test('an EventSource gets an error that may pass as an event, and keeps its place', async (t) => {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   const url = `http://${api.endpoint}/v1/watch`;
   const headers = { accept: 'text/event-stream', 'last-event-id': 'place' };

@@ -7,10 +7,10 @@ import { type IncomingMessage, request } from 'node:http';
 import { hostname } from 'node:os';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import { openServerApi, type ServerApiOptions } from '../../../src/server/api.ts';
+import type { ServerApiOptions } from '../../../src/server/api.ts';
 import { openServer } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
-import { fakeService } from '../fake-node.ts';
+import { fakeService, openFakeApi } from '../fake-node.ts';
 import { serveOptions } from '../support.ts';
 import type { ErrorJson } from './support.ts';
 
@@ -18,7 +18,7 @@ const transfer = 'POST /v1/partitions/1/transfer';
 const origin = 'https://other.example';
 
 async function open(t: TestContext, options: Partial<ServerApiOptions> = {}) {
-  const api = await openServerApi({ listen: '127.0.0.1:0', ...options });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', ...options });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

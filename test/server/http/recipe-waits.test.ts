@@ -10,7 +10,7 @@ import { fullCaller } from '../../../src/http/caller.ts';
 import type { HttpContext } from '../../../src/http/group.ts';
 import { openNode, systemClock } from '../../../src/index.ts';
 import { send } from '../../../src/recipes/calls/context.ts';
-import { callAlone } from '../../../src/recipes/http/calls.ts';
+import { callAlone, recipeOperations } from '../../../src/recipes/http/calls.ts';
 import { acquireLock } from '../../../src/recipes/http/leases.ts';
 import type { RecipeRequest, RecipeService } from '../../../src/recipes/http/request.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
@@ -83,12 +83,15 @@ async function openStage(t: TestContext) {
     }),
   );
   const recipes = serveRecipes(node, systemClock);
+  const operations = new Map();
   const service = {
     node,
     recipes,
     sessionMs: 300_000,
     waits: new Map(),
+    operations,
   } as object as RecipeService;
+  operations.set('recipe', recipeOperations(service));
   const close = () => finish(recipes.close().then(() => node.close()));
   return { service, pass, finish, [Symbol.asyncDispose]: close };
 }

@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { HttpLimits } from '../../../src/http/limits.ts';
 import type { ObservedEvent } from '../../../src/ports/observer.ts';
-import { openServerApi, type ServerApi } from '../../../src/server/api.ts';
-import { type FakeService, fakeService } from '../fake-node.ts';
+import type { ServerApi } from '../../../src/server/api.ts';
+import { type FakeService, fakeService, openFakeApi } from '../fake-node.ts';
 import { assertError, rawClient } from './support.ts';
 
 const token = 'a-token-of-the-test';
@@ -22,7 +22,7 @@ async function openGuarded(t: TestContext, limits: Partial<HttpLimits> = {}): Pr
   const events: ObservedEvent[] = [];
   const observer = (event: ObservedEvent): void => void events.push(event);
   const options = { listen: '127.0.0.1:0', observer, limits, tokens: { token } };
-  const api = await openServerApi(options);
+  const api = await openFakeApi(options);
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);
@@ -102,13 +102,13 @@ test('a stranger that asks first is not told to go on', async (t) => {
 
 test('an API that other machines reach and that asks nobody who he is does not open', async (t) => {
   for (const listen of ['0.0.0.0:0', '[::]:0', '10.1.2.3:0', 'kommander.example:0']) {
-    await assert.rejects(openServerApi({ listen }), {
+    await assert.rejects(openFakeApi({ listen }), {
       code: 'INVALID_OPTION',
       message: /--http-token-file FILE .*--http-security mtls.*127\.0\.0\.1.*--insecure/,
     });
   }
   for (const options of [{ insecure: true }, { tokens: { token } }]) {
-    const api = await openServerApi({ listen: '0.0.0.0:0', ...options });
+    const api = await openFakeApi({ listen: '0.0.0.0:0', ...options });
     t.after(() => api.close());
   }
 });

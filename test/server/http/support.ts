@@ -8,9 +8,9 @@ import type { TestContext } from 'node:test';
 import { type ErrorCode, errorCatalogue } from '../../../src/base/errors.ts';
 import type { HttpLimits } from '../../../src/http/limits.ts';
 import type { ObservedEvent } from '../../../src/ports/observer.ts';
-import { openServerApi, type ServerApi } from '../../../src/server/api.ts';
+import type { ServerApi } from '../../../src/server/api.ts';
 import { until } from '../../support/until.ts';
-import { type FakeService, fakeService } from '../fake-node.ts';
+import { type FakeService, fakeService, openFakeApi } from '../fake-node.ts';
 
 interface Fixture {
   readonly url: string;
@@ -26,7 +26,7 @@ export async function openFixture(
 ): Promise<Fixture> {
   const events: ObservedEvent[] = [];
   const observer = (event: ObservedEvent): void => void events.push(event);
-  const api = await openServerApi({ listen: '127.0.0.1:0', observer, limits });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', observer, limits });
   t.after(() => api.close());
   const service = fakeService();
   api.attach(service);

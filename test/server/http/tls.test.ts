@@ -19,10 +19,10 @@ import {
 } from '../../../src/cli/remote/http-client.ts';
 import type { HttpTlsOptions } from '../../../src/http/tls.ts';
 import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
-import { openServerApi, type ServerApi } from '../../../src/server/api.ts';
+import type { ServerApi } from '../../../src/server/api.ts';
 import { writeSelfSigned } from '../../support/certificates.ts';
 import { freePorts } from '../../support/ports.ts';
-import { fakeService } from '../fake-node.ts';
+import { fakeService, openFakeApi } from '../fake-node.ts';
 import { entryFile } from '../node-process.ts';
 import { rawClient, until } from './support.ts';
 
@@ -46,7 +46,7 @@ async function openTls(
   token?: string,
 ): Promise<{ readonly api: ServerApi; readonly url: string }> {
   const tokens = token === undefined ? undefined : { token };
-  const api = await openServerApi({ listen: '127.0.0.1:0', tls, tokens });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', tls, tokens });
   t.after(() => api.close());
   api.attach(fakeService());
   return { api, url: `https://${api.endpoint}` };
@@ -112,7 +112,7 @@ test('who says nothing instead of a greeting of TLS has no more time than for he
   timeout: 9_000,
 }, async (t) => {
   const tls = { mode: 'tls', files: filesIn(await certificates(t)) } as const;
-  const api = await openServerApi({
+  const api = await openFakeApi({
     listen: '127.0.0.1:0',
     tls,
     limits: { headersTimeoutMs: 100 },
@@ -125,7 +125,7 @@ test('who says nothing instead of a greeting of TLS has no more time than for he
 test('a connection over TLS on which no request was begun is closed without an answer', async (t) => {
   const tls = { mode: 'tls', files: filesIn(await certificates(t)) } as const;
   const limits = { headersTimeoutMs: 1_500, requestTimeoutMs: 1_600 };
-  const api = await openServerApi({ listen: '127.0.0.1:0', tls, limits });
+  const api = await openFakeApi({ listen: '127.0.0.1:0', tls, limits });
   t.after(() => api.close());
   const { hostname: host, port } = new URL(`https://${api.endpoint}`);
   const socket = connect({ host, port: Number(port), rejectUnauthorized: false });
@@ -218,7 +218,7 @@ test('a node whose both doors ask for certificates is asked by commands that hav
 });
 
 test('a client that speaks TLS to a server that does not is told so (slow)', async (t) => {
-  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  const api = await openFakeApi({ listen: '127.0.0.1:0' });
   t.after(() => api.close());
   await assert.rejects(ask(`https://${api.endpoint}/healthz`, {}), {
     code: 'TRANSPORT_FAILED',

@@ -1,0 +1,97 @@
+// Automatic splits and merges of keyed services, on one node in virtual time.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { command, defineMachine, openNode, query, type StartOptions } from '../../src/index.ts';
+import { calmPeriods } from '../../src/resizing/plan.ts';
+import { lookMs, looksPerSurvey } from '../../src/resizing/resizing.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
+import { memoryNetwork } from '../../src/transport/memory.ts';
+import { memoryWal } from '../../src/wal/memory.ts';
+
+const notes = defineMachine({
+  keyed: true,
+  initial: () => ({ texts: new Map<string, string>() }),
+  commands: {
+    write: command({ key: ([key]: [string, string]) => key }, ({ texts }, [key, text]) => {
+      if (text === '') texts.delete(key);
+      else texts.set(key, text);
+    }),
+  },
+  queries: { read: query({ key: (key: string) => key }, ({ texts }, key) => texts.get(key)) },
+});
+
+async function open(t: TestContext, limits: Partial<StartOptions>) {
+  const clock = virtualClock();
+  async function finish<Result>(work: Promise<Result>): Promise<Result> {
+    let isOver = false;
+    void Promise.allSettled([work]).then(() => {
+      isOver = true;
+    });
+    for (let count = 0; !isOver && count < 10_000; count++) await clock.run(10);
+    return work;
+  }
+  const reasons: string[] = [];
+  const node = await finish(
+    openNode({
+      ...{
+        nodeId: 'a',
+        listen: 'a:1',
+        members: ['a'],
+        clock,
+        seed: 1,
+        tickMs: 1_000,
+        machines: { notes },
+      },
+      wal: memoryWal(),
+      transport: memoryNetwork().transport(),
+      logger: ({ name, fields }) => void reasons.push(`${name}: ${String(fields.reason)}`),
+      ...limits,
+    }),
+  );
+  t.after(() => finish(node.close()));
+  const service = node.service(notes);
+  return {
+    reasons,
+    checkpoint: () =>
+      finish(
+        Promise.all(
+          node
+            .partitionIds()
+            .slice(1)
+            .map((id) => node.checkpoint(id)),
+        ),
+      ),
+    pass: (ms: number) => clock.run(ms),
+    count: () => node.partitionMap().partitions.filter(({ range }) => range).length,
+    write: (keys: readonly string[], text: string) =>
+      finish(Promise.all(keys.map((key) => service.write([key, text])))),
+    read: (keys: readonly string[]) => finish(Promise.all(keys.map((key) => service.read(key)))),
+  };
+}
+
+const keys = Array.from({ length: 100 }, (_, at) => `key ${at}`);
+
+test('a service is split while it is too large, and merged when it is small again (slow)', async (t) => {
+  const { write, read, pass, count, checkpoint } = await open(t, { splitBytes: 65_536 });
+  const text = 'x'.repeat(1_000);
+  await write(keys, text);
+  await pass(4 * lookMs);
+  assert.equal(count(), 2);
+  assert.deepEqual(new Set(await read(keys)), new Set([text]));
+  await write(keys.slice(1), '');
+  await checkpoint();
+  await pass((calmPeriods + 3) * looksPerSurvey * lookMs);
+  assert.equal(count(), 1);
+  assert.deepEqual(await read(keys.slice(0, 2)), [text, undefined]);
+});
+
+test('one busy key is split off three times at most (slow)', async (t) => {
+  const { write, pass, count, reasons } = await open(t, { splitWritesPerSecond: 10 });
+  for (let look = 0; look < 16; look++) {
+    await write(Array(60).fill('busy'), 'x');
+    await pass(lookMs - 100);
+  }
+  assert.equal(count(), 4);
+  assert.match(reasons.join('\n'), /partition-not-split: it has \d+ writes .* a few keys/);
+});
