@@ -32,7 +32,7 @@ type Done = (results: readonly unknown[] | undefined) => void;
 
 /**
  * Delivers entries of which none is the ledger's.
- * @returns a promise if the state machine does
+ * @returns a promise if the state machine does, or if the peers must confirm a failure
  * @throws APPLY_FAILED
  */
 export function deliverPlain(
@@ -150,19 +150,20 @@ function deliver(
     done(undefined);
     return undefined;
   }
-  const settle = (results: readonly unknown[] | void): void => {
+  const settle = (results: readonly unknown[] | void): Promise<void> | undefined => {
     if (replicas.node.state === 'closed') return;
     const checked = checkResults(partition, entries, results ?? undefined);
     // Emit the entries before `done`, which may emit `restoreFinished`.
     if (hasListeners(replicas)) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
-    noteOutcomes(replicas, partition, entries);
-    done(checked);
+    const confirming = noteOutcomes(replicas, partition, entries);
+    if (confirming === undefined) return void done(checked);
+    return confirming.then(() => {
+      if (replicas.node.state !== 'closed') done(checked);
+    });
   };
   const outcome = applyNaming(replicas, partition, entries);
-  if (isThenable(outcome)) return Promise.resolve(outcome).then(settle);
-  settle(outcome);
-  return undefined;
+  return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
 }
 
 function isSkipped({ type }: CommittedEntry): boolean {

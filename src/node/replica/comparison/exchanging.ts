@@ -8,11 +8,20 @@ import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, peerHas, peerLacks, takesCalls } from '../../peers/index.ts';
-import { limitsIn, nowMs } from '../../shared/index.ts';
+import {
+  callPeer,
+  hasContact,
+  nodesOf,
+  peerHas,
+  peerLacks,
+  poll,
+  takesCalls,
+} from '../../peers/index.ts';
+import { limitsIn, nowMs, storedIndex } from '../../shared/index.ts';
+import { settleSkipped } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Exchange, Outcomes } from '../state/outcomes.ts';
-import { isRunning, isUnusable, type Partition } from '../state/partition.ts';
+import { isInDoubt, isRunning, isUnusable, type Partition } from '../state/partition.ts';
 import { reviewDoubt } from './doubts.ts';
 import { type Answer, type Question, takeAnswer } from './peer-outcomes.ts';
 import { doubtFacts, factsOf, storeDoubts } from './stored-doubts.ts';
@@ -94,15 +103,61 @@ function answerOf(
   };
 }
 
-/** Called when the machine has applied entries, before their callers are answered. */
+/**
+ * Called when the machine has applied entries, before their callers are answered.
+ * @returns a promise, which never rejects, if the callers must wait for the peers
+ */
 export function noteOutcomes(
   replicas: Replicas,
   partition: Partition,
   entries: readonly CommittedEntry[],
-): void {
-  const hasMisfit = recordOutcomes(replicas, partition, entries);
+): Promise<void> | undefined {
+  const suspectIndex = recordOutcomes(replicas, partition, entries);
   // A statement that does not fit is most likely this replica's fault, so it does not wait.
+  const hasMisfit = (partition.outcomes?.misfitIndex ?? -1) >= (entries[0]?.index ?? 0);
   if (hasMisfit) replicas.outcomes.exchangeAtMs = Number.NEGATIVE_INFINITY;
+  if (suspectIndex === undefined) return undefined;
+  return tryConfirm(replicas, partition, suspectIndex).then((isConfirmed) => {
+    // Without an answer, a bug is still COMMAND_FAILED, which says that it may have committed. But a
+    // command may have made a refusal or a result of a statement that does not fit.
+    if (!(isInDoubt(partition) || (hasMisfit && !isConfirmed))) return;
+    const lastIndex = storedIndex(partition.gaps, partition.applying.machineIndex) ?? 0;
+    settleSkipped(partition, lastIndex, 'a command has failed here, and perhaps only here');
+  });
+}
+
+/**
+ * Compares the outcomes through `index` with those of a majority, for at most an election timeout.
+ * Never rejects.
+ *
+ * @returns false if the time is over, or this replica is in doubt
+ */
+async function tryConfirm(
+  replicas: Replicas,
+  partition: Partition,
+  index: LogIndex,
+): Promise<boolean> {
+  const { peers, settings } = replicas;
+  const voters = nodesOf(peers, partition.raft.confState.voters);
+  const isOpen = (nodeId: NodeId): boolean =>
+    nodeId !== settings.nodeId &&
+    !peerLacks(peers, nodeId, 'outcomes') &&
+    (partition.outcomes?.comparedIndexes.get(nodeId) ?? 0) < index;
+  const isOver = (): boolean =>
+    isInDoubt(partition) || 2 * voters.filter(isOpen).length < voters.length;
+  const limits = limitsIn(replicas, settings.electionMs);
+  const askOne = async (peer: NodeId): Promise<boolean> => {
+    const exchange = replicas.outcomes.exchanges.get(peer);
+    if (exchange !== undefined && !isOver()) await begin(replicas, peer, exchange);
+    return isOver();
+  };
+  distribute(replicas);
+  // A silent peer must not hold the callers up. `poll` throws when the node closes.
+  if (!isOver())
+    await Promise.race(
+      voters.filter(isOpen).map((peer) => poll(peers, limits, () => askOne(peer))),
+    ).catch(() => {});
+  return isOver() && !isInDoubt(partition);
 }
 
 /** Called at every tick. */

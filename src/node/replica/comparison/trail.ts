@@ -36,20 +36,21 @@ export function hasOutcomes({ machine }: Partition): boolean {
  * Takes the hashes of the entries that the machine has just applied, before their callers are
  * answered.
  *
- * @returns whether a statement did not fit
+ * @returns the last command for which a caller here waits, and which has met a bug or a statement
+ *   that does not fit
  */
 export function recordOutcomes(
   replicas: Replicas,
   partition: Partition,
   entries: readonly CommittedEntry[],
-): boolean {
+): LogIndex | undefined {
   const hashes = instanceOf(partition.machine)?.hasher?.hashes;
-  if (!hashes?.length || !hasOutcomes(partition) || partition.raft.progress.size < 2) return false;
+  if (!hashes?.length || !hasOutcomes(partition) || partition.raft.progress.size < 2) return;
   partition.outcomes ??= newOutcomes();
   const { outcomes } = partition;
   const isTold = tellerOf(partition, entries);
   let chunk = outcomes.trail.at(-1);
-  const { misfitIndex } = outcomes;
+  let suspectIndex: LogIndex | undefined;
   for (let at = 0; at < hashes.length; at += 3) {
     const index = hashes[at] as LogIndex;
     if (index <= outcomes.lastIndex) continue;
@@ -62,10 +63,12 @@ export function recordOutcomes(
     chunk.count = index - chunk.fromIndex + 1;
     outcomes.lastIndex = index;
     if (isToldSuccess(mark)) outcomes.toldIndex = index;
+    if (!(mark & markBits.misfit) && (mark & markBits.status) !== statuses.bug) continue;
+    if (mark & markBits.told) suspectIndex = index;
     if (mark & markBits.misfit) outcomes.misfitIndex = index;
   }
   replicas.outcomes.changed.add(partition);
-  return outcomes.misfitIndex > misfitIndex;
+  return suspectIndex;
 }
 
 export function isToldSuccess(mark: number): boolean {
