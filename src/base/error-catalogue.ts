@@ -374,7 +374,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   COMMAND_FAILED: entry(
     false,
     true,
-    '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why, and `cause` has the code and data of what was thrown. With `details.bug` it is a mistake in the program, and no refusal. The command is in the log, and what it changed until then stays.',
+    '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why, and `cause` has the code and data of what was thrown. With `details.bug` it is a mistake in the program, and no refusal. The command is in the log. What it changed until then stays in memory, and is undone in SQLite. A bug that a majority of replicas is found not to share is not reported in this way.',
   ),
   COMMAND_SKIPPED: entry(
     false,
