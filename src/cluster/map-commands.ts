@@ -50,7 +50,10 @@ export type MapCommand =
   /** Ends this phase of a change. It has no effect in another phase, so it may be repeated. */
   | ({ readonly kind: 'advance' } & Pick<RangeChange, 'version' | 'phase'>)
   | { readonly kind: 'cancel'; readonly version: number }
-  /** Undoes a split that its source has given up. `rangeVersion` is the source's from before. */
+  /**
+   * Undoes a split that its source has given up, or a merge that its target has. `rangeVersion` is
+   * that partition's from before.
+   */
   | { readonly kind: 'abandon'; readonly version: number; readonly rangeVersion: number }
   | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
   /** Sets the defined fields of the policy; with `isDefault`, only those not yet chosen. */
@@ -256,7 +259,12 @@ function abandon(
   { version, rangeVersion }: Command<'abandon'>,
 ): Changed | undefined {
   const change = changeAt(map, version);
-  if (change?.kind !== 'split') return undefined;
+  if (change === undefined) return undefined;
+  if (change.kind === 'merge')
+    return {
+      ...withoutChange(map, change),
+      ...withEntries(map, parted(map, change, rangeVersion)),
+    };
   const source = entryOf(map, change.sourceId);
   const { fromHash } = must(source.range, 'the source of a split keeps a range');
   const whole = { ...source, rangeVersion, range: { fromHash, endHash: change.range.endHash } };
@@ -264,6 +272,26 @@ function abandon(
   // Callers that wait for the target must go back to the source, as after a merge.
   const mergedIds = [...map.mergedIds, change.targetId].slice(-mapLimits.mergedIdsMax);
   return { ...withoutChange(map, change), ...indexed([...kept, whole]), mergedIds };
+}
+
+/** The version of a source's range once its merge is given up. No later change has it. */
+export function reopenedVersion({ version }: RangeChange): number {
+  return version + 1;
+}
+
+/** The entries of source and target with the ranges that they had before their merge. */
+function parted(map: PartitionMap, change: RangeChange, rangeVersion: number): MapEntry[] {
+  const { range } = change;
+  const target = entryOf(map, change.targetId);
+  const { fromHash, endHash } = must(target.range, 'the target of a merge has a range');
+  const own =
+    fromHash < range.fromHash
+      ? { fromHash, endHash: range.fromHash }
+      : { fromHash: range.endHash, endHash };
+  return [
+    { ...entryOf(map, change.sourceId), rangeVersion: reopenedVersion(change), range },
+    { ...target, rangeVersion, range: own },
+  ];
 }
 
 /** The entries of source and target once the range of `change` has its new owner. */

@@ -35,7 +35,7 @@ import {
 export type RangeStep =
   /** In the source: the target begins here, with these members. */
   | ({ readonly kind: 'split' } & Handover & FirstReplicas)
-  /** In the source of a merge: its state is final. */
+  /** In the source of a merge: its state is final. But see `isReopening`. */
   | ({ readonly kind: 'seal' } & Handover)
   /** In the target of a merge: the target takes the state that the source had at `sourceIndex`. */
   | ({ readonly kind: 'merge'; readonly sourceIndex: number } & Handover);
@@ -62,6 +62,11 @@ export const rangeStepCodec: Codec<RangeStep> = versioned(
     merge: { ...handover, sourceIndex: whole },
   }),
 );
+
+/** A partition that is sealed for itself serves again, because its merge was given up. */
+export function isReopening({ kind, sourceId, targetId }: RangeStep): boolean {
+  return kind === 'seal' && sourceId === targetId;
+}
 
 export const mapCommandCodec: Codec<MapCommand> = versioned(
   formatVersion,

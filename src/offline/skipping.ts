@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { encode } from '../base/codec.ts';
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import { readNotes } from '../node/shared/apply-notes.ts';
+import { hasPayload } from '../node/shared/formats/ledger-entries.ts';
 import { checkRestored, metaKeys } from '../node/shared/formats/meta.ts';
 import {
   entryName,
@@ -15,11 +16,12 @@ import {
   stopText,
   storedSkips,
 } from '../node/shared/formats/skips.ts';
+import { descriptorOf } from '../node/shared/formats/snapshot-descriptor.ts';
 import type { StoreItem } from '../ports/store-items.ts';
-import type { Wal, WalContents } from '../ports/wal.ts';
+import type { StoredPartition, Wal } from '../ports/wal.ts';
 
 /**
- * Makes a stopped node skip the entry that it has named, or give up that split. This is what
+ * Makes a stopped node skip the entry that it has named, or give up that split or merge. This is what
  * `kommander wal skip` does, for any log store. It may be repeated.
  *
  * @param options `wal` is the node's store, which must be closed. `entry` is the name, such as
@@ -45,7 +47,10 @@ export async function skipEntry(options: {
     if (known !== undefined) return known.what;
     if (skips.length >= skipsMax) throw refusal(entry, `it has ${skipsMax} skips, the maximum`);
     const stops = stopsIn(contents.meta, evidenceDirectory);
-    const stop = chosenStop(contents, stops, entry);
+    const stop = chosenStop(stops, entry);
+    const target = contents.partitions.find((each) => each.partitionId === stop.split?.targetId);
+    if (target !== undefined && (await hasWrites(wal, target, stop)))
+      throw refusal(entry, `partition ${target.partitionId} has taken writes`);
     const wanted = [{ ...stop, isSkipWanted: true }, ...stops.filter((each) => each !== stop)];
     const meta = new Map([[metaKeys.stops, encode(stopsCodec, wanted.slice(0, skipsMax))]]);
     await wal.write({ writes: [], meta, sync: true });
@@ -83,7 +88,7 @@ export function stopsIn(
   return [...stops.values()].filter((stop) => !skipped.has(entryName(stop)));
 }
 
-function chosenStop({ partitions }: WalContents, stops: readonly Stop[], entry: string): Stop {
+function chosenStop(stops: readonly Stop[], entry: string): Stop {
   const stop = stops.find((each) => each.fromIndex === undefined && entryName(each) === entry);
   if (stop === undefined) {
     const [other] = stops.filter((each) => entry.startsWith(`${each.partitionId}:`)).concat(stops);
@@ -94,9 +99,20 @@ function chosenStop({ partitions }: WalContents, stops: readonly Stop[], entry: 
         : `it has stopped in ${stopText(other)}`,
     );
   }
-  const target = partitions.find(({ partitionId }) => partitionId === stop.split?.targetId);
-  if (target === undefined || target.lastIndex === 0) return stop;
-  throw refusal(entry, `partition ${target.partitionId} has its state, and may have taken writes`);
+  return stop;
+}
+
+/** Whether the target of a split has more than its first state and the entries of its leaders. */
+async function hasWrites(wal: Wal, target: StoredPartition, split: Stop): Promise<boolean> {
+  const { partitionId, base, lastIndex } = target;
+  if ((descriptorOf(base.data)?.machineIndex ?? 0) > split.index) return true;
+  for (let fromIndex = base.index + 1; fromIndex <= lastIndex; ) {
+    const range = { partitionId, fromIndex, endIndex: lastIndex + 1, bytesMax: 65_536 };
+    const entries = await wal.read(range);
+    if (entries.length === 0 || entries.some(hasPayload)) return true;
+    fromIndex += entries.length;
+  }
+  return false;
 }
 
 function refusal(entry: string, reason: string): KommanderError {

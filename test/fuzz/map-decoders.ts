@@ -96,6 +96,8 @@ export const mapDecoders: readonly Decoder[] = [
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
   described('skips', skipsCodec, [
     [{ partitionId: 1, index: 9, term: 2, split: { targetId: 3, version: 4 }, what: 'the split' }],
+    [{ partitionId: 1, index: 9, term: 2, merge: { sourceId: 3, version: 4 }, what: 'the merge' }],
+    [{ partitionId: 1, index: 9, term: 2, switchTo: 2, what: 'the switch' }],
   ]),
   described('stops', stopsCodec, [
     [{ partitionId: 1, index: 9, term: 2, timer: 1, fromIndex: 7, what: 'a', isSkipWanted: true }],

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
-import { isKommanderError, type KommanderError } from '../../src/base/errors.ts';
+import { isKommanderError } from '../../src/base/errors.ts';
 import { hashOfKey } from '../../src/cluster/hash-ranges.ts';
 import { type CommandContext, command, defineMachine, query, skipEntry } from '../../src/index.ts';
 import { applicationEntries, ledgerPayload } from '../../src/node/shared/formats/ledger-entries.ts';
@@ -15,8 +15,9 @@ import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { EntryKind, LogEntry } from '../../src/raft/types.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { backedUp, restored } from '../support/backups.ts';
-import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { nodeCluster, text } from '../support/node-cluster.ts';
 import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
+import { named, skip, skipEverywhere, stopOf } from '../support/skipping.ts';
 
 type State = Map<string, number>;
 
@@ -40,44 +41,6 @@ function counters({ isBroken = true } = {}) {
     },
     queries: { count: query(byKey, (state: State, key) => state.get(key) ?? 0) },
   });
-}
-
-function stopOf(cluster: NodeCluster, nodeId: string): KommanderError | undefined {
-  const event = cluster.seat(nodeId).observed.findLast(({ name }) => name === 'replica-stopped');
-  return event?.fields.error as KommanderError | undefined;
-}
-
-/** Waits until the node has stopped, and kills it. @returns the name of the entry */
-async function named(cluster: NodeCluster, nodeId: string): Promise<string> {
-  await cluster.until(() => stopOf(cluster, nodeId) !== undefined, `${nodeId} stops`);
-  await cluster.run(10);
-  await cluster.crash(nodeId);
-  const error = stopOf(cluster, nodeId);
-  assert.ok(isKommanderError(error, 'APPLY_FAILED'));
-  return must(error.details.entry, 'the error names the entry');
-}
-
-function skip(cluster: NodeCluster, nodeId: string, entry: string): Promise<string> {
-  return cluster.drive(skipEntry({ wal: cluster.seat(nodeId).disk.attach(cluster.time), entry }));
-}
-
-/** Each node names the entry when it gets there, unless a peer has told it of the skip before. */
-async function skipEverywhere(
-  cluster: NodeCluster,
-  onOpen?: (nodeId: string) => void,
-): Promise<void> {
-  const done = new Set<string>();
-  for (let round = 0; round < 5; round++) {
-    await cluster.run(300);
-    for (const nodeId of cluster.nodeIds) {
-      if (done.has(nodeId) || stopOf(cluster, nodeId) === undefined) continue;
-      await skip(cluster, nodeId, await named(cluster, nodeId));
-      await cluster.open(nodeId);
-      onOpen?.(nodeId);
-      done.add(nodeId);
-    }
-  }
-  assert.ok(done.size > 0);
 }
 
 const ignore = (): void => {};

@@ -115,7 +115,13 @@ export {
   isAtRest,
   noteRetired,
 } from './ranges/dropping.ts';
-export { isAtVersion, routedVersion, securedVersion, stepIn } from './ranges/fence.ts';
+export {
+  awaitsSource,
+  isAtVersion,
+  routedVersion,
+  securedVersion,
+  stepIn,
+} from './ranges/fence.ts';
 export { campaignEagerly, repeatCampaigns } from './ranges/first-leader.ts';
 export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
 export { missingForRanges, missingMethods } from './ranges/range-machine.ts';
@@ -123,7 +129,7 @@ export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
-export { addSkips, askForAgreement, givenUpSplits, takeWantedSkip } from './skips/decisions.ts';
+export { addSkips, askForAgreement, givenUpChanges, takeWantedSkip } from './skips/decisions.ts';
 export { decidedEntries } from './skips/gate.ts';
 export { MachineWatch } from './skips/naming.ts';
 export { loadStops } from './skips/stops.ts';

@@ -3,7 +3,7 @@
 // range: that is how a log gives up keys.
 
 import { type Hashes, spaceAround, spaceOfHash } from '../../cluster/hash-ranges.ts';
-import { checkedMap, type RangeStep } from '../../cluster/map-format.ts';
+import { checkedMap, isReopening, type RangeStep } from '../../cluster/map-format.ts';
 import {
   anywhere,
   indexed,
@@ -143,6 +143,8 @@ function stepsOf(
           sourceId,
           targetId: partitionId,
         });
+      } else if (isReopening(step)) {
+        steps.set(index, { ...own, targetId: partitionId });
       } else if (own.kind !== 'split') {
         if (sealedFor !== undefined) steps.set(index, { ...own, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {

@@ -2,6 +2,7 @@
 // log up to its next committed split or merge, or to its end. A step that is not known to be
 // committed has no write after it, and is left out.
 
+import { isReopening } from '../../cluster/map-format.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
 import { isBorrowed } from '../../node/shared/formats/snapshot-descriptor.ts';
 import type { Timestamp } from '../../ports/clock.ts';
@@ -76,7 +77,9 @@ type Held = Pick<Prefix, 'survivor' | 'replica'>;
 function stagesIn(survivors: readonly Survivor[], held: Held): Stage[] {
   const { replica } = held;
   const commitIndex = knownCommit(survivors, replica);
-  const steps = stepsThrough(replica, commitIndex).filter(({ step }) => step.kind !== 'seal');
+  const steps = stepsThrough(replica, commitIndex).filter(
+    ({ step }) => step.kind !== 'seal' || isReopening(step),
+  );
   const pending = replica.steps.find(({ index }) => index > commitIndex);
   return [...steps, undefined].flatMap((end, at) => {
     const throughIndex = ((end ?? pending)?.index ?? replica.last.index + 1) - 1;

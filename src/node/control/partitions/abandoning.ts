@@ -1,26 +1,33 @@
-// Takes a split out of the map once the replicas of its source have given it up
+// Takes a split or merge out of the map once the replicas that have failed at it have given it up
 // (`replica/skips`).
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { partitionBusy } from '../../../cluster/map-commands.ts';
+import { partitionBusy, reopenedVersion } from '../../../cluster/map-commands.ts';
 import { obstaclesOf } from '../../peers/index.ts';
-import { givenUpSplits } from '../../replica/index.ts';
+import { givenUpChanges } from '../../replica/index.ts';
 import { commitMap } from '../map/committing.ts';
 import { backgroundOperation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
+import { makeStep } from './range-calls.ts';
 
-/** Called once per election timeout. The command may be repeated. Never rejects. */
-export async function abandonSplits(control: Control): Promise<void> {
-  try {
-    for (const split of givenUpSplits(control.replicas)) {
+/** Called once per election timeout. Every step may be repeated. Never rejects. */
+export async function abandonChanges(control: Control): Promise<void> {
+  for (const { change, rangeVersion } of givenUpChanges(control.replicas)) {
+    const { kind, version, sourceId } = change;
+    try {
       const [obstacle] = obstaclesOf(control.peers, 'skips');
       if (obstacle !== undefined)
         throw partitionBusy(0, `"${obstacle.nodeId}" may run an earlier version, so upgrade it`);
-      const limits = roundTripLimits(backgroundOperation(control));
-      await commitMap(control, { kind: 'abandon', ...split }, limits);
+      const operation = backgroundOperation(control);
+      if (kind === 'merge') {
+        const reopening = { targetId: sourceId, version: reopenedVersion(change) };
+        await makeStep(operation, { ...change, ...reopening, kind: 'seal' });
+      }
+      const command = { kind: 'abandon', version, rangeVersion } as const;
+      await commitMap(control, command, roundTripLimits(operation));
+    } catch (error) {
+      const level = isKommanderError(error) ? 'warn' : 'error';
+      control.observe({ level, name: 'range-change-waits', fields: { kind, error } });
     }
-  } catch (error) {
-    const level = isKommanderError(error) ? 'warn' : 'error';
-    control.observe({ level, name: 'range-change-waits', fields: { kind: 'split', error } });
   }
 }

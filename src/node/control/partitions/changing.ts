@@ -147,7 +147,10 @@ async function change(
       control.observe({ level: 'warn', name: 'replicas-not-added', fields });
     }
   }
-  if (command.kind === 'merge' && control.cluster.map.entries.has(command.sourceId))
+  const source = command.kind === 'merge' && control.cluster.map.entries.get(command.sourceId);
+  if (source && source.rangeVersion > committed.version)
+    throw partitionRefused(partitionId, 'an operator has given up the merge');
+  if (source)
     throw partitionBusy(
       partitionId,
       'the merge was cancelled, because a node that it needs has failed or is leaving',

@@ -4,20 +4,19 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
-import type { RangeStep } from '../../../cluster/map-format.ts';
 import { changeAt, type RangeChange } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { reasonOf } from '../../../typed/commands/thrown.ts';
 import { backOff, poll } from '../../peers/index.ts';
-import { callLeader, partitionOf } from '../../replica/index.ts';
+import { partitionOf } from '../../replica/index.ts';
 import { commitMap } from '../map/committing.ts';
 import { askLeader, findMembers } from '../members/finding.ts';
 import { changePartitions } from '../members/partition-steps.ts';
 import { backgroundOperation, leadsSystem, type Operation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
-import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
+import { askReplica, makeStep } from './range-calls.ts';
 import { reportedVoters, supplySource } from './supplying.ts';
 
 /** Begins to drive the changes that this node does not drive yet. */
@@ -120,12 +119,6 @@ async function tryAlign(operation: Operation, change: RangeChange): Promise<bool
   if (goal.obstacle !== undefined) return false;
   await changePartitions(operation, goal);
   return true;
-}
-
-function makeStep(operation: Operation, request: RangeStep): Promise<void> {
-  const { replicas } = operation.control;
-  const call = { topic: stepTopic, request, limits: roundTripLimits(operation) };
-  return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);
 }
 
 /** @throws PARTITION_BUSY the members are being changed; as `findMembers` */

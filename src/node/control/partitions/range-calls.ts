@@ -8,14 +8,28 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, poll } from '../../peers/index.ts';
-import { hasReplica, ledPartition, missingForRanges, securedVersion } from '../../replica/index.ts';
+import {
+  awaitsSource,
+  callLeader,
+  hasReplica,
+  ledPartition,
+  missingForRanges,
+  partitionOf,
+  securedVersion,
+} from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { checkOpen, nowMs, systemTypes } from '../../shared/index.ts';
-import { commitAsLeader } from '../operation.ts';
+import { commitAsLeader, type Operation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
+export function makeStep(operation: Operation, request: RangeStep): Promise<void> {
+  const { replicas } = operation.control;
+  const call = { topic: stepTopic, request, limits: roundTripLimits(operation) };
+  return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);
+}
+
 /** The partition in whose log the step stands. */
-export function stepPartitionId(step: RangeStep): PartitionId {
+function stepPartitionId(step: RangeStep): PartitionId {
   return step.kind === 'merge' ? step.targetId : step.sourceId;
 }
 
@@ -69,8 +83,10 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   answer(control, partitionId) {
     const partition = control.replicas.partitions.get(partitionId);
     if (partition === undefined) return undefined;
+    // A split stays in the map for as long as it can be given up.
+    const isOpen = awaitsSource(control.replicas, partition);
     return {
-      storedVersion: securedVersion(control.replicas, partition),
+      storedVersion: isOpen ? 0 : securedVersion(control.replicas, partition),
       missingMethods: missingForRanges(partition),
     };
   },

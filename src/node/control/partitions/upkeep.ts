@@ -10,7 +10,7 @@ import {
 } from '../../replica/index.ts';
 import { fetchMap, followMap } from '../map/committing.ts';
 import type { Control } from '../state/context.ts';
-import { abandonSplits } from './abandoning.ts';
+import { abandonChanges } from './abandoning.ts';
 import { driveChanges } from './driving.ts';
 import { tickNaming } from './naming.ts';
 import { examineStrays } from './strays.ts';
@@ -30,5 +30,5 @@ export function tickMap(control: Control): void {
   if (!isRound) return;
   stopStrandedSources(control.replicas);
   examineStrays(control);
-  void abandonSplits(control);
+  void abandonChanges(control);
 }

@@ -126,6 +126,9 @@ async function failureOf(
   version: number,
 ): Promise<string | undefined> {
   const { id: partitionId, machine } = partition;
+  // The trial has not found the fault before, and may hang as the switch did.
+  if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
+    return 'an operator has skipped the switch to this version; correct its migration, and deploy it with a further version';
   try {
     if (!isUnusable(partition)) await machine?.tryVersion?.(version);
     return undefined;

@@ -71,7 +71,7 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
     return;
   }
   if (!mayStamp(replicas)) return;
-  while (proposals.queue.length > 0 && !isFenced(partition)) {
+  while (proposals.queue.length > 0 && !isFenced(replicas, partition)) {
     const batch = firstBatch(replicas, partition);
     if (batch.fates.length === 0) return;
     appendBatch(replicas, partition, batch);

@@ -15,8 +15,9 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
-import { checkOpen, nowMs, waited } from '../../shared/index.ts';
+import { checkOpen, nowMs, waited, withPayload } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging.ts';
+import { stepIn } from '../ranges/fence.ts';
 import { decidedEntries } from '../skips/gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';
@@ -201,6 +202,20 @@ function feedingOf(replicas: Replicas, partition: Partition): Feeding {
   return partition.feeding;
 }
 
+/** A feed ends at a seal, so the seals of a merge that was given up become empty entries. */
+function shownEntries(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly Entry[],
+): readonly Entry[] {
+  const { version, sealedFor } = partition.ranging.applied;
+  return decidedEntries(replicas, partition, entries).map((entry) => {
+    const step = stepIn(entry);
+    const isVoid = step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
+    return isVoid ? withPayload(entry, undefined) : entry;
+  });
+}
+
 /** The page is empty if its first entry is not applied yet, or has left the log meanwhile. */
 async function appliedEntries(
   replicas: Replicas,
@@ -217,12 +232,12 @@ async function appliedEntries(
   const { tail, tailFirstIndex } = log;
   if (fromIndex >= tailFirstIndex) {
     const entries = tail.slice(fromIndex - tailFirstIndex, pageEnd - tailFirstIndex);
-    return decidedEntries(replicas, partition, within(entries, bytesMax));
+    return shownEntries(replicas, partition, within(entries, bytesMax));
   }
   try {
     const endIndex = Math.min(pageEnd, tailFirstIndex);
     const entries = await replicas.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
-    return decidedEntries(replicas, partition, entries);
+    return shownEntries(replicas, partition, entries);
   } catch (error) {
     if (isGone()) return [];
     throw error;

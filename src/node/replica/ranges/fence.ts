@@ -6,7 +6,8 @@
 import { must } from '../../../base/assert.ts';
 import { decode, encode } from '../../../base/codec.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
-import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
+import { isReopening, type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
 import { layOutRun } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint } from '../../../raft/membership.ts';
@@ -22,6 +23,7 @@ import {
   payloadType,
   systemTypes,
 } from '../../shared/index.ts';
+import { skipOfChange } from '../skips/gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableSeal } from './in-memory.ts';
@@ -40,14 +42,31 @@ export function isAtVersion(
   return applied.version === version && applied.sealedFor === undefined;
 }
 
-/** Whether the leader must apply more of its log before it knows the range. */
-export function isFenced(partition: Partition): boolean {
+/**
+ * Whether this is the target of a split that can still be given up: its source on this node has yet
+ * to delete the range, or has given the split up.
+ */
+export function awaitsSource({ cluster, partitions, skips }: Replicas, { id }: Partition): boolean {
+  const change = changeOf(cluster.map, id);
+  if (change?.kind !== 'split' || change.targetId !== id) return false;
+  const source = partitions.get(change.sourceId)?.ranging;
+  if (source?.isChanging === true && source.applied.version < change.version) return true;
+  return skips.givenUpIds.has(id);
+}
+
+/** The partition for which a step leaves its own one sealed. */
+export function sealedFor(step: RangeStep): PartitionId | undefined {
+  return step.kind === 'seal' && !isReopening(step) ? step.targetId : undefined;
+}
+
+/** Whether the leader must apply more of its log before it knows the range, or `awaitsSource`. */
+export function isFenced(replicas: Replicas, partition: Partition): boolean {
   const { ranging, raft, applying } = partition;
   if (ranging.fenceTerm !== raft.currentTerm) {
     ranging.fenceTerm = raft.currentTerm;
     ranging.fenceIndex = mayHoldStep(partition) ? raft.log.lastIndex : 0;
   }
-  return applying.lastApplied < ranging.fenceIndex;
+  return applying.lastApplied < ranging.fenceIndex || awaitsSource(replicas, partition);
 }
 
 function mayHoldStep({ id, machine, raft: { log }, applying }: Partition): boolean {
@@ -79,8 +98,8 @@ export function proposeStep(
   const { type, data } = must(given, 'a step has a payload');
   const step = decode(rangeStepCodec, data);
   if (step.version <= ranging.applied.version) throw partitionBusy(id, 'the step was made already');
-  if (replicas.skips.givenUpIds.has(step.targetId))
-    throw partitionBusy(id, 'its split was given up');
+  if (skipOfChange(replicas, id, step.version) !== undefined)
+    throw partitionBusy(id, `its ${step.kind} was given up`);
   if (isJoint(raft.confState) || raft.pendingConfChangeIndex > raft.log.appliedIndex)
     throw partitionBusy(id, 'its members are being changed');
   const payload = new OutgoingPayload(

@@ -14,6 +14,7 @@ import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
 import { lacksFirstVersion } from '../agenda/own-version.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
+import { skipOfChange } from '../skips/gate.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -88,13 +89,14 @@ function resumeHeld(replicas: Replicas, partition: Partition): void {
 
 function firstMergeWithoutSource(
   replicas: Replicas,
-  { raft }: Partition,
+  { id, raft }: Partition,
   entries: readonly Entry[],
 ): number | undefined {
   for (let at = 0; at < entries.length; at++) {
     const entry = entries[at] as Entry;
     const step = stepIn(entry);
     if (step?.kind !== 'merge' || entry.index <= raft.log.commitIndex) continue;
+    if (skipOfChange(replicas, id, step.version) !== undefined) continue;
     if (sealedSource(replicas, step) === undefined) return at;
   }
   return undefined;

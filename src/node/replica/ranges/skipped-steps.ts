@@ -6,12 +6,15 @@ import type { Entry } from '../../../raft/types.ts';
 import { originalEntry } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteRange } from '../state/ranges.ts';
-import { stepIn } from './fence.ts';
+import { sealedFor, stepIn } from './fence.ts';
 
 /** The step may have been begun. */
 export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {
   const step = must(stepIn(originalEntry(gaps, stored)), 'the entry is a step');
-  const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
-  noteRange(ranging, { version: step.version, sealedFor, isEmptied: false }, stored.index);
+  noteRange(
+    ranging,
+    { version: step.version, sealedFor: sealedFor(step), isEmptied: false },
+    stored.index,
+  );
   ranging.isChanging = false;
 }

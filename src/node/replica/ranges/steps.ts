@@ -3,20 +3,22 @@
 
 import { must } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
-import type { RangeStep } from '../../../cluster/map-format.ts';
+import { isReopening, type RangeStep } from '../../../cluster/map-format.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { decodePayload, isHostStopped, originalEntry } from '../../shared/index.ts';
+import { stopPartition } from '../failure.ts';
 import { moveOf } from '../feed/moves.ts';
 import { splitLedger } from '../ledger/replica.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleApplied } from '../proposals/proposals.ts';
-import { splitNaming } from '../skips/naming.ts';
+import { stepNaming } from '../skips/naming.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
 import { noteRange } from '../state/ranges.ts';
 import { enqueueCommit } from '../storage/queue.ts';
+import { markDirty } from '../turns.ts';
 import { enqueueNext, noteMachineAt } from '../units/queue.ts';
-import { sealedSource, stepIn } from './fence.ts';
+import { sealedFor, sealedSource, stepIn } from './fence.ts';
 import { canCopy } from './in-memory.ts';
 import { takeSource } from './merging.ts';
 import { missingMethods, replaceRange } from './range-machine.ts';
@@ -47,20 +49,22 @@ export async function tryApplyStep(
   await nextTurn(replicas.settings.clock);
   await partition.snapshots.taking;
   // Listeners hear of the move before the new owner serves the keys.
-  if (step.kind !== 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
+  if (step.kind !== 'merge' && !isReopening(step))
+    replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // A machine with its own store may have this step already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
     // The index in a machine's own store does not show the step. So the commit index is stored
     // first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
-    if (step.kind === 'split') {
-      const seed = (): Promise<void> => seedTarget(replicas, partition, { entry, step });
-      await splitNaming(replicas, partition, { entry, step, seed });
-    }
-    if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
-    if (step.kind === 'split')
-      await replaceRange(replicas, partition, { ...step, index: entry.index });
-    else await takeSource(replicas, partition, { step, index: entry.index, timestamp });
+    const isOver = (): boolean => isHostStopped(replicas) || partition.stopped !== undefined;
+    const run = async (): Promise<boolean> => {
+      if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
+      if (isOver()) return false;
+      if (step.kind === 'split') await deleteRange(replicas, partition, { step, entry });
+      else await takeSource(replicas, partition, { step, index: entry.index, timestamp });
+      return true;
+    };
+    if (!(await stepNaming(replicas, partition, { entry, step, run }))) return false;
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
     // The machine's own store has the merge, but the ledger is not in that store.
@@ -70,14 +74,34 @@ export async function tryApplyStep(
     await enqueueCommit(replicas, partition);
   }
   if (step.kind === 'split') splitLedger(replicas, partition, partition, { entry, step });
-  const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
-  noteRange(ranging, { version: step.version, sealedFor, isEmptied: false }, stored.index);
+  noteRange(
+    ranging,
+    { version: step.version, sealedFor: sealedFor(step), isEmptied: false },
+    stored.index,
+  );
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // During a restart, a machine with its own store may already lack the keys of a later split, so
   // `storeRanges` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
   return !isHostStopped(replicas);
+}
+
+/** The target takes no write until then (`awaitsSource`), so it must not lead after a failure. */
+async function deleteRange(
+  replicas: Replicas,
+  source: Partition,
+  { step, entry }: { readonly step: RangeStep; readonly entry: Entry },
+): Promise<void> {
+  const target = replicas.partitions.get(step.targetId);
+  try {
+    await replaceRange(replicas, source, { range: step.range, index: entry.index });
+  } catch (error) {
+    if (target !== undefined && !isUnusable(source)) stopPartition(replicas, target, error);
+    throw error;
+  } finally {
+    if (target !== undefined && target.proposals.queue.length > 0) markDirty(replicas, target);
+  }
 }
 
 /**

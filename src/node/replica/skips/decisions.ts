@@ -4,12 +4,14 @@
 
 import { choice, encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { RangeChange } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { callPeer, noteSkipsUsed, type Topic } from '../../peers/index.ts';
 import {
   entryName,
+  hasPayload,
   limitsOf,
   metaKeys,
   type NamedEntry,
@@ -22,6 +24,7 @@ import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { PartitionSkips } from '../state/skips.ts';
 import { enqueueCommit, storeMeta } from '../storage/queue.ts';
+import { skipOfChange } from './gate.ts';
 import { forgetStop } from './stops.ts';
 
 const answers = ['agreed', 'applied', 'later'] as const;
@@ -85,18 +88,22 @@ export function askForAgreement(replicas: Replicas): void {
 }
 
 /**
- * The splits that a majority of their source's voters has given up, if this node leads the source.
- * Their targets can never commit a write.
+ * The splits and merges that most voters have given up in a partition that this node leads, with
+ * the version of that partition's range. The keys can never be written in their new place.
  */
-export function givenUpSplits(replicas: Replicas): { version: number; rangeVersion: number }[] {
-  return replicas.cluster.map.changes.flatMap(({ version, sourceId }) => {
-    const own = replicas.skips.decided.get(sourceId);
-    const skip = own?.entries.find(({ split }) => split?.version === version);
-    const source = replicas.partitions.get(sourceId);
-    if (own === undefined || skip === undefined || source === undefined) return [];
-    const isDecided = isMajority(source, new Set([source.raft.id, ...own.agreed]));
-    if (!isLeading(replicas, source) || !isDecided || appliedIndex(source) < skip.index) return [];
-    return { version, rangeVersion: source.ranging.applied.version };
+export function givenUpChanges(
+  replicas: Replicas,
+): { change: RangeChange; rangeVersion: number }[] {
+  return replicas.cluster.map.changes.flatMap((change) => {
+    const id = change.kind === 'split' ? change.sourceId : change.targetId;
+    const own = replicas.skips.decided.get(id);
+    const skip = skipOfChange(replicas, id, change.version);
+    const partition = replicas.partitions.get(id);
+    if (own === undefined || skip === undefined || partition === undefined) return [];
+    const isDecided = isMajority(partition, new Set([partition.raft.id, ...own.agreed]));
+    if (!isLeading(replicas, partition) || !isDecided || appliedIndex(partition) < skip.index)
+      return [];
+    return { change, rangeVersion: partition.ranging.applied.version };
   });
 }
 
@@ -151,18 +158,20 @@ function appliedIndex({ gaps, applying }: Partition): LogIndex {
 function hasApplied(replicas: Replicas, partition: Partition, skip: NamedEntry): boolean {
   // The target of a split may have got its state from another node, and have taken writes.
   const target = skip.split && replicas.partitions.get(skip.split.targetId);
-  if (target !== undefined && target.raft.log.lastIndex > 0) return true;
+  if (target !== undefined && target.applying.machineIndex > skip.index) return true;
   if (partition.ranging.applied.isEmptied) return false;
   // A command may have the index of a placeholder, which is applied before it.
   const { machineIndex } = partition.applying;
-  return Math.max(machineIndex, skip.split ? appliedIndex(partition) : 0) >= skip.index;
+  return (
+    Math.max(machineIndex, (skip.split ?? skip.merge) ? appliedIndex(partition) : 0) >= skip.index
+  );
 }
 
 /** Whether the entry, or a state that has it, may be on its way to the machine or in its store. */
 function mayBeApplying(replicas: Replicas, partition: Partition, skip: NamedEntry): boolean {
   const { gaps, raft, applying, snapshots, ranging, stopped } = partition;
   const target = skip.split && replicas.partitions.get(skip.split.targetId);
-  if (target?.snapshots.receive !== undefined) return true;
+  if (target !== undefined && mayTakeWrite(target)) return true;
   // Unless the replica has stopped at the entry or before, only its next start can tell.
   if (stopped !== undefined)
     return (replicas.skips.stops.get(partition.id)?.index ?? Infinity) > skip.index;
@@ -170,6 +179,13 @@ function mayBeApplying(replicas: Replicas, partition: Partition, skip: NamedEntr
   const { commitIndex } = raft.log;
   if (ranging.applied.isEmptied || originalIndex(gaps, commitIndex) < skip.index) return false;
   return applying.lastApplied < commitIndex || isUnusable(partition);
+}
+
+function mayTakeWrite({ snapshots, applying, raft: { log } }: Partition): boolean {
+  if (snapshots.receive !== undefined) return true;
+  if (log.lastIndex === 0) return false;
+  const firstAt = applying.lastApplied + 1 - log.tailFirstIndex;
+  return !applying.isRestored || firstAt < 0 || log.tail.slice(firstAt).some(hasPayload);
 }
 
 /** @param how what the replica here has done, unlike the peer's */

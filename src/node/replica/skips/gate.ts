@@ -3,9 +3,10 @@
 // quorum together. To Raft, this is a partition of the network.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { peerLacks } from '../../peers/index.ts';
-import { withoutSkipped } from '../../shared/index.ts';
+import { type NamedEntry, withoutSkipped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
@@ -20,6 +21,16 @@ export function passesGate({ skips, peers }: Replicas, { id }: Partition, peer: 
   if (own.agreed.has(peers.replicaIds.get(peer) ?? 0)) return true;
   if (!own.unasked.has(peer)) own.unasked.set(peer, false);
   return false;
+}
+
+/** The partition's skip of the split or merge with this version. */
+export function skipOfChange(
+  { skips }: Replicas,
+  partitionId: PartitionId,
+  version: number,
+): NamedEntry | undefined {
+  const { entries = [] } = skips.decided.get(partitionId) ?? {};
+  return entries.find(({ split, merge }) => (split ?? merge)?.version === version);
 }
 
 /** Committed entries of the partition, as its skips leave them. */

@@ -1,4 +1,4 @@
-// Finds out in which command, timer or split a state machine fails or hangs. A typed machine says
+// Finds out in which command, timer or step a state machine fails or hangs. A typed machine says
 // which command it runs. Any other machine takes batches, so the batch at which it has stopped is
 // given to it one entry at a time.
 
@@ -30,6 +30,7 @@ export class MachineWatch implements CommandWatch {
   #entry: CommandEntry | undefined;
   #command: string | undefined;
   #timer: RunningTimer | undefined;
+  #switchTo: number | undefined;
 
   constructor({ evidenceDirectory, clock }: NodeSettings) {
     this.#directory = evidenceDirectory;
@@ -41,8 +42,8 @@ export class MachineWatch implements CommandWatch {
     this.#note = isNoted ? openNote(this.#directory, first.partitionId) : undefined;
     return guarded(this.#note, apply, (cause) => {
       if (this.#entry === undefined) return cause;
-      const { index, term, timer, what } = this.#stopAt(this.#entry);
-      const details = { failedIndex: index, term, what, ...(timer !== undefined && { timer }) };
+      const { index, term, timer, switchTo, what } = this.#stopAt(this.#entry);
+      const details = { failedIndex: index, term, what, timer, switchTo };
       return new FreeKommanderError(`${what} has failed`, { code: 'APPLY_FAILED', details, cause });
     });
   }
@@ -54,19 +55,28 @@ export class MachineWatch implements CommandWatch {
     this.#note?.write(this.#stopAt(entry));
   }
 
+  enterSwitch(entry: CommandEntry, version: number): void {
+    this.#switchTo = version;
+    this.enter(entry);
+  }
+
   leave(): void {
     this.#entry = undefined;
+    this.#switchTo = undefined;
   }
 
   #stopAt({ partitionId, index, term }: CommandEntry): Stop {
-    const timer = this.#timer;
+    const [timer, switchTo] = [this.#timer, this.#switchTo];
+    const place = { partitionId, index, term, isSkipWanted: false };
+    if (switchTo !== undefined)
+      return { ...place, switchTo, what: `the switch to version ${switchTo}` };
     const command =
       this.#command === undefined ? 'a command of apply' : `the command ${shown(this.#command)}`;
     const what =
       timer === undefined
         ? command
         : `${command} of the timer ${shown(timer.id)} of the key ${shown(timer.key)}`;
-    return { partitionId, index, term, timer: timer?.ordinal, what, isSkipWanted: false };
+    return { ...place, timer: timer?.ordinal, what };
   }
 }
 
@@ -89,24 +99,24 @@ export function applyNaming(
   ]);
 }
 
-/** Runs the part of a split that can still be given up. @throws what `seed` throws */
-export function splitNaming(
+/** Runs the machine's part in a split or merge. @throws what `run` throws */
+export function stepNaming<Result>(
   replicas: Replicas,
-  source: Partition,
-  split: { readonly entry: Entry; readonly step: RangeStep; readonly seed: () => Promise<void> },
-): Promise<void> {
-  const { index, term } = split.entry;
-  const { targetId, version } = split.step;
-  const what = `the split that makes partition ${targetId}`;
-  const place = { partitionId: source.id, index, term };
-  const stop = { ...place, split: { targetId, version }, what, isSkipWanted: false };
-  const note = openNote(replicas.settings.evidenceDirectory, source.id);
+  partition: Partition,
+  work: { readonly entry: Entry; readonly step: RangeStep; readonly run: () => Promise<Result> },
+): Promise<Result> {
+  const { index, term } = work.entry;
+  const { kind, sourceId, targetId, version } = work.step;
+  const named =
+    kind === 'split'
+      ? { split: { targetId, version }, what: `the split that makes partition ${targetId}` }
+      : { merge: { sourceId, version }, what: `the merge of partition ${sourceId}` };
+  const stop = { partitionId: partition.id, index, term, ...named, isSkipWanted: false };
+  const note = openNote(replicas.settings.evidenceDirectory, partition.id);
   note?.write(stop);
-  return guarded(note, split.seed, (error) => {
-    const isBlank = replicas.partitions.get(targetId)?.raft.log.lastIndex === 0;
-    const isOfMachine = isKommanderError(error, 'APPLY_FAILED');
-    return isBlank && isOfMachine ? stoppedAt(replicas, source, stop, error) : error;
-  });
+  return guarded(note, work.run, (error) =>
+    isKommanderError(error, 'APPLY_FAILED') ? stoppedAt(replicas, partition, stop, error) : error,
+  );
 }
 
 export function applyFailed(
@@ -166,8 +176,8 @@ function toldStop({ id: partitionId }: Partition, thrown: unknown): Stop | undef
   if (!isKommanderError(thrown, 'APPLY_FAILED') || !('failedIndex' in thrown.details))
     return undefined;
   const told = thrown.details as unknown as Stop & { readonly failedIndex: number };
-  const { failedIndex: index, term, timer, what } = told;
-  return { partitionId, index, term, timer, what, isSkipWanted: false };
+  const { failedIndex: index, term, timer, switchTo, what } = told;
+  return { partitionId, index, term, timer, switchTo, what, isSkipWanted: false };
 }
 
 /** Runs `work`, which may return a promise. Then it removes the note, and converts an error. */

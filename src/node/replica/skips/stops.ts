@@ -43,7 +43,8 @@ export function stoppedAt(
   error: KommanderError,
 ): KommanderError {
   // A skip does not help against a damaged store, or against code that the node lacks.
-  if (partition.trouble !== undefined || lackedVersion(error) !== undefined) return error;
+  const lacksCode = lackedVersion(error) !== undefined && stop.switchTo === undefined;
+  if (partition.trouble !== undefined || lacksCode) return error;
   keepStop(replicas, stop);
   return new FreeKommanderError(`${error.message}. It failed in ${stopText(stop)}`, {
     code: 'APPLY_FAILED',

@@ -135,7 +135,8 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
-  if (replicas.ranges.splitSources.has(partition))
+  const isGivenUp = isBorrowed(descriptor) && replicas.skips.givenUpIds.has(partition.id);
+  if (replicas.ranges.splitSources.has(partition) || isGivenUp)
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);

@@ -33,7 +33,7 @@ import { systemTypes } from './system-types.ts';
 /** The skips that a node keeps, and also its stops. */
 export const skipsMax = 1_024;
 
-/** A command, timer or split in a log. */
+/** A command, timer, split, merge or switch of version in a log. */
 export interface NamedEntry {
   readonly partitionId: PartitionId;
   /** As the application knows it (`gaps.ts`). A command of a session has an index of its own. */
@@ -42,6 +42,9 @@ export interface NamedEntry {
   /** Which of the timers that the entry fires, from 0. */
   readonly timer?: number | undefined;
   readonly split?: { readonly targetId: PartitionId; readonly version: number } | undefined;
+  readonly merge?: { readonly sourceId: PartitionId; readonly version: number } | undefined;
+  /** The version of the machine that the entry switches to. */
+  readonly switchTo?: number | undefined;
   /** For messages, such as `the command "pay"`. */
   readonly what: string;
 }
@@ -60,6 +63,8 @@ const named = {
   term: whole,
   timer: optional(whole),
   split: optional(record<NonNullable<NamedEntry['split']>>({ targetId: whole, version: whole })),
+  merge: optional(record<NonNullable<NamedEntry['merge']>>({ sourceId: whole, version: whole })),
+  switchTo: optional(whole),
   what: text,
 };
 
@@ -96,7 +101,7 @@ export function stopText(stop: Stop): string {
   if (fromIndex !== undefined)
     return `one of the entries ${fromIndex} to ${index} of partition ${partitionId}; the next start applies them one by one, and names it`;
   const name = entryName(stop);
-  const goal = stop.split === undefined ? 'skip it' : 'give it up';
+  const goal = (stop.split ?? stop.merge) === undefined ? 'skip it' : 'give it up';
   return `${what}, entry ${name}; to ${goal} on all replicas, stop each node that names it, and run: kommander wal skip DIR --entry ${name}`;
 }
 
@@ -148,7 +153,8 @@ function withoutCommands(entry: Entry, content: LedgerEntry, marks: readonly boo
   return withPayload(entry, ledgerPayload({ ...content, commands }));
 }
 
-function withPayload(entry: Entry, payload: OutgoingPayload | undefined): Entry {
+/** The entry with another payload, or empty. */
+export function withPayload(entry: Entry, payload: OutgoingPayload | undefined): Entry {
   if (payload !== undefined) payload.timestamp = payloadTimestamp(entry);
   const bytes = payload === undefined ? new Uint8Array(0) : encodePayload(payload);
   return new LogEntry(entry.index, entry.term, entry.kind, bytes, 0, bytes.byteLength);
