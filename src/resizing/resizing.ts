@@ -41,14 +41,14 @@ export interface ResizedMachine {
   /** Its name in the option `machines`; absent for `stateMachine`. */
   readonly name?: string;
   /** Of this node's replica. */
-  sizeOf(partitionId: PartitionId): Size | undefined;
+  sizeOf(info: PartitionInfo): Size | undefined;
   /**
    * Called at every look at a partition that this node leads.
    * @returns what tells the hash at which a split lessens an excess, or else why none does
    */
   splitterOf(info: PartitionInfo, usage: Usage): (excess: Excess) => number | string;
   /** The sizes by which this node plans merges. It leaves out those that it does not know. */
-  survey(partitionIds: readonly PartitionId[]): Promise<ReadonlyMap<PartitionId, Size>>;
+  survey(partitions: readonly PartitionInfo[]): Promise<ReadonlyMap<PartitionId, Size>>;
   /** Whether this node is the one to merge a neighbour into this partition. */
   mayMerge(targetId: PartitionId): boolean;
 }
@@ -148,7 +148,7 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
   let sampledCount = 0;
   for (const info of settledRanges(mapOf(state))) {
     const { partitionId, rangeVersion } = info;
-    const size = node.isLeader(partitionId) ? machine.sizeOf(partitionId) : undefined;
+    const size = node.isLeader(partitionId) ? machine.sizeOf(info) : undefined;
     if (size === undefined) continue;
     const usage = nextUsage(state.led.get(partitionId), { rangeVersion, atMs, ...size });
     led.set(partitionId, usage);
@@ -178,7 +178,7 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
 async function survey(state: Resizing): Promise<void> {
   const { machine, clock } = state;
   const partitions = settledRanges(mapOf(state));
-  const sizes = await machine.survey(partitions.map(({ partitionId }) => partitionId));
+  const sizes = await machine.survey(partitions);
   const atMs = clock.monotonicMs();
   const surveyed = new Map<PartitionId, Usage>();
   for (const { partitionId, rangeVersion } of partitions) {

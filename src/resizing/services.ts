@@ -2,6 +2,7 @@
 // be sampled, so a partition is split in the middle, which divides many keys evenly. A partition is
 // merged by the leader of its neighbour, if that node has replicas of both.
 
+import type { PartitionInfo } from '../node/shared/api/map.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -27,13 +28,21 @@ export function resizeServices(context: ServicesContext): void {
 function resizedService({ node, limits, signal }: ServicesContext, name: string): ResizedMachine {
   const { splitBytes = Number.POSITIVE_INFINITY } = limits;
 
-  function sizeOf(id: PartitionId): Size | undefined {
+  /** The version of each partition's range at which this node has last had it measured. */
+  const measuredVersions = new Map<PartitionId, number>();
+
+  function sizeOf({ partitionId: id, rangeVersion }: PartitionInfo): Size | undefined {
     const [own] = node.status({ fromPartition: id, limit: 1 }).partitions;
     if (own?.partitionId !== id || !own.hasReplica) return undefined;
-    // A state in memory is measured when it is encoded. A checkpoint that fails is due again.
-    if (own.role === 'leader' && margin * own.log.bytesSinceCheckpoint > splitBytes)
-      node.checkpoint(id, { signal }).catch(() => {});
-    return { bytes: own.stateBytes ?? 0, writeCount: own.lastApplied };
+    const { role, log, stateBytes: bytes = 0, lastApplied } = own;
+    // A state in memory is measured when it is encoded, and may have grown or been split since.
+    const isDoubted = bytes > splitBytes && measuredVersions.get(id) !== rangeVersion;
+    if (role === 'leader' && (isDoubted || margin * log.bytesSinceCheckpoint > splitBytes)) {
+      const measuring = node.checkpoint(id, { signal });
+      // A checkpoint that fails is due again at the next look.
+      measuring.then(() => measuredVersions.set(id, rangeVersion)).catch(() => {});
+    }
+    return isDoubted ? undefined : { bytes, writeCount: lastApplied };
   }
 
   return {
@@ -53,11 +62,11 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
           return 'earlier splits show that a few keys have most of them';
         return Math.floor((fromHash + endHash) / 2);
       },
-    async survey(partitionIds) {
+    async survey(partitions) {
       const sizes = new Map<PartitionId, Size>();
-      for (const id of partitionIds) {
-        const size = sizeOf(id);
-        if (size !== undefined) sizes.set(id, size);
+      for (const info of partitions) {
+        const size = sizeOf(info);
+        if (size !== undefined) sizes.set(info.partitionId, size);
       }
       return sizes;
     },

@@ -76,7 +76,7 @@ test('a service is split while it is too large, and merged when it is small agai
   const { write, read, pass, count, checkpoint } = await open(t, { splitBytes: 65_536 });
   const text = 'x'.repeat(1_000);
   await write(keys, text);
-  await pass(4 * lookMs);
+  await pass(8 * lookMs);
   assert.equal(count(), 2);
   assert.deepEqual(new Set(await read(keys)), new Set([text]));
   await write(keys.slice(1), '');

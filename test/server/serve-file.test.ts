@@ -1,0 +1,113 @@
+// `kommander serve FILE`: which exports it runs, and what an edit does under `--watch`.
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { createClient } from '../../src/client/with-recipes.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { openServer } from '../../src/server/serve/serve.ts';
+import { importMachines } from '../../src/server/serve/services.ts';
+import { entryFile } from '../support/command-line.ts';
+import { freePorts } from '../support/ports.ts';
+import { newDirectory } from '../support/stored-directory.ts';
+import { until } from '../support/until.ts';
+
+const library = JSON.stringify(new URL('../../src/index.ts', import.meta.url));
+const head = `import { defineMachine } from ${library};
+  const initial = () => ({ total: 0 });
+  const commands = { add: (state) => (state.total += 1) };\n`;
+
+async function fileWith(t: TestContext, code: string): Promise<string> {
+  const file = join(await newDirectory(t), 'shop.mjs');
+  writeFileSync(file, head + code);
+  return file;
+}
+
+const optionsOf = (flags: Record<string, string | boolean>) =>
+  readServeOptions({ flags, environment: {} });
+
+test('the services of a file are its export machines, or its exports without earlier versions', async (t) => {
+  const namesOf = async (code: string) =>
+    Object.keys(await importMachines(await fileWith(t, code)));
+  const versions = `export const v1 = defineMachine({ initial, commands });
+    export const shop = defineMachine({ version: 2, previous: v1, initial, commands });
+    export const priceOf = () => 5;`;
+  assert.deepEqual(await namesOf(versions), ['shop']);
+  assert.deepEqual(await namesOf(`${versions} export const machines = { store: shop };`), [
+    'store',
+  ]);
+  const refusals = {
+    [`export ${'default'} defineMachine({ initial, commands });`]: /exports no service by name/,
+    'throw new Error("no database")': /cannot be imported: Error: no database\n.*shop\.mjs:4/,
+  };
+  for (const [code, message] of Object.entries(refusals))
+    await assert.rejects(namesOf(code), { code: 'INVALID_OPTION', message });
+  await assert.rejects(importMachines(import.meta.dirname), /is not a file/);
+});
+
+test('a file alone makes a development node, and only such a node may be watched', () => {
+  const { nodeId, data, members } = optionsOf({ machines: 'shop.ts', watch: true });
+  assert.deepEqual([nodeId, data, members], ['local', './data', { local: '127.0.0.1:8001' }]);
+  const member = { machines: 'shop.ts', nodeId: 'a', members: 'a=127.0.0.1:8001', data: 'a' };
+  assert.throws(() => optionsOf({ ...member, watch: true }), /deploy a new version/);
+  assert.throws(() => optionsOf({ ...member, watchesMax: '5' }), /no effect without the key-value/);
+});
+
+test('the directory of a key-value server is not served with a file (slow)', async (t) => {
+  const [port] = await freePorts(1);
+  const data = await newDirectory(t);
+  const flags = { nodeId: 'a', members: `a=127.0.0.1:${port}`, data, http: '127.0.0.1:0' };
+  const keys = await openServer(optionsOf(flags), () => {});
+  await createClient({ urls: [`http://${keys.http}`] }).put('greeting', 'hello');
+  await keys.close();
+  const machines = await fileWith(t, 'export const shop = defineMachine({ initial, commands });');
+  await assert.rejects(
+    openServer(optionsOf({ ...flags, machines }), () => {}).then((server) => server.close()),
+    { code: 'INVALID_OPTION', message: /has data of the key-value store/ },
+  );
+});
+
+test('under --watch an edit keeps the state, unless it changes its shape (slow)', async (t) => {
+  const commands = `{ add: command({ public: true }, (state) => (state.total += 1)) }`;
+  const file = await fileWith(
+    t,
+    `import { command } from ${library};
+    export const shop = defineMachine({ initial, commands: ${commands} });`,
+  );
+  const [port, http] = (await freePorts(2)).map((each) => `127.0.0.1:${each}`) as [string, string];
+  const data = join(await newDirectory(t), 'data');
+  const flags = ['--watch', '--data', data, '--listen', port, '--http', http];
+  const env = Object.entries(process.env).filter(
+    ([name]) => !/^(?:KOMMANDER|NODE_TEST)_/.test(name),
+  );
+  const child = spawn(process.execPath, [entryFile, 'serve', file, ...flags], {
+    env: Object.fromEntries(env),
+  });
+  t.after(() => child.kill());
+  let printed = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (text) => {
+      printed += text;
+    });
+  async function addAfter(before = '', after = ''): Promise<unknown> {
+    const seen = printed.length;
+    if (before !== '') writeFileSync(file, readFileSync(file, 'utf8').replace(before, after));
+    await until(() => printed.includes('kommander ready', seen));
+    const url = `http://${http}/v1/services/shop/add`;
+    return (await fetch(url, { method: 'POST' })).json();
+  }
+  assert.equal(await addAfter(), 1);
+  assert.match(printed, /Production needs one/);
+  assert.equal(
+    await addAfter('true }, (state) => (state.total += 1', 'true }, (state) => (state.total += 10'),
+    11,
+  );
+  assert.equal(await addAfter('total: 0', 'total: 0, sold: []'), 10);
+  assert.match(printed, /does not fit the edited code/);
+  assert.ok(existsSync(`${data}.1`));
+  child.kill();
+  assert.deepEqual(await once(child, 'close'), [0, null]);
+});

@@ -18,7 +18,7 @@ export function resizedKeys(context: {
 }): ResizedMachine {
   const { node, machines, limits, signal } = context;
   return {
-    sizeOf(partitionId) {
+    sizeOf({ partitionId }) {
       const machine = machines.get(partitionId);
       return machine && { bytes: machine.stateBytes, writeCount: machine.writeCount };
     },
@@ -32,8 +32,9 @@ export function resizedKeys(context: {
         return medianHash(hashes, excess) ?? `most belong to one ${keyRouting}`;
       };
     },
-    async survey(partitionIds) {
-      const sizes = await surveySizes(node, node.isLeader(0) ? partitionIds : [], signal);
+    async survey(partitions) {
+      const ids = node.isLeader(0) ? partitions.map(({ partitionId }) => partitionId) : [];
+      const sizes = await surveySizes(node, ids, signal);
       // The log index counts the writes, whichever replica answers.
       return new Map(
         [...sizes].map(([id, { stateBytes, index }]) => [
