@@ -101,7 +101,12 @@ export type {
 } from './node/shared/api/node.ts';
 export type { NodeOptions } from './node/shared/api/options.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/shared/api/routing.ts';
-export type { Attempt, CallOptions, ServiceHandle } from './node/shared/api/service.ts';
+export type {
+  Attempt,
+  CallOptions,
+  LiveOptions,
+  ServiceHandle,
+} from './node/shared/api/service.ts';
 export type { OpenTicket } from './node/shared/api/tickets.ts';
 export type {
   Ticket,

@@ -60,6 +60,7 @@ import {
   eventMethods,
   feedOf,
   keysByMachine,
+  liveOf,
   machineMethods,
   metricsOf,
   query,
@@ -109,6 +110,10 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 /** The public interface of an open host. */
 export function nodeOf(host: Host): KommanderNode {
   const byId = partitionMethods(host.control);
+  const close = (): Promise<void> =>
+    closeHost(host).finally(() => {
+      for (const listener of owner.onClose) listener();
+    });
   const node: KommanderNode = {
     nodeId: host.settings.nodeId,
     ...byId,
@@ -186,7 +191,7 @@ export function nodeOf(host: Host): KommanderNode {
       options?.replica === undefined
         ? query(host.services, () => partitionId, request, options)
         : queryReplica(host.services, { partitionId, nodeId: options.replica }, request, options),
-    service: (machine) => serviceHandle(owner, machine) as never,
+    service: (machine) => serviceHandle(owner, machine, liveOf) as never,
     transferLeadership: async (partitionId, to, options) => {
       const limits = limitsOf(host.replicas, checkedOptions(options), 3 * host.settings.electionMs);
       checkOpen(host.replicas);
@@ -242,8 +247,8 @@ export function nodeOf(host: Host): KommanderNode {
     metrics: () => metricsOf(host.services),
     on: host.events.on,
     off: host.events.off,
-    close: () => closeHost(host),
-    [Symbol.asyncDispose]: () => closeHost(host),
+    close,
+    [Symbol.asyncDispose]: close,
   };
   const machineOf: Owner['machineOf'] = (id) => partitionOf(host.replicas, id).machine;
   const owner: Owner = {
@@ -253,6 +258,7 @@ export function nodeOf(host: Host): KommanderNode {
     indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
     timeMs: () => Math.floor(host.time.steady.wallMs()),
     timing: { clock: host.settings.clock, attemptMs: host.settings.proposalTimeoutMs },
+    onClose: new Set(),
     awaitEntry: (...given) => awaitEntry(host.services, ...given),
     awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
     keysOf: keysByMachine({

@@ -3,20 +3,22 @@
 
 import type { CommandEntry } from '../typed/definition.ts';
 import type { Instance } from '../typed/instance.ts';
+import { noteChangeOfAnyKey } from '../typed/service/changes.ts';
 import type { OpenDatabase } from './open-database.ts';
 import type { Summary } from './own-tables.ts';
 
 /** Called when a command has succeeded. */
 export function reportOtherKey(
   { connection, own: { summary } }: OpenDatabase,
-  { onBug }: Instance<object>,
+  instance: Instance<object>,
   { partitionId, index }: CommandEntry,
 ): void {
   const change = connection.otherKeyChange;
   if (change === undefined) return;
   connection.otherKeyChange = undefined;
   summary.otherKeyChange = { version: summary.header.version, table: change.table };
-  onBug?.({ partitionId, index, error: change.error });
+  noteChangeOfAnyKey(instance);
+  instance.onBug?.({ partitionId, index, error: change.error });
 }
 
 /** Why the partition must not be split. */

@@ -34,12 +34,38 @@ export interface Instance<State> {
   onBug?: (bug: ApplyBug) => void;
   /** Lets the node name the command in which the machine fails or hangs. */
   watch?: CommandWatch;
+  /** From the first time that a node asks for changes: see `service/changes.ts`. */
+  changes?: ChangeLog | undefined;
+  listener?: ChangeListener | undefined;
   /** For the simulator: see `service/invariants.ts`. */
   readonly checkInvariants?: () => void;
   /** Set by a store that keeps the state in files. The node then sets the next two. */
   store?: OwnStore;
   home?: StoreHome;
   partitionId?: PartitionId;
+}
+
+/** The keys of the latest commands. */
+export interface ChangeLog {
+  readonly id: string;
+  /** The changes since the log began. */
+  count: number;
+  /** The `count` after the last change that may have concerned any key. */
+  wideCount: number;
+  older: readonly string[];
+  newer: string[];
+  /** What `newer` counts towards its bound. */
+  length: number;
+}
+
+/** Called while entries are applied. */
+export interface ChangeListener {
+  /** The entry that is being applied, and the last position of the journal before its command. */
+  onProgress(index: LogIndex, position: number): void;
+  /** @param isWide other keys may change too */
+  onChange(key: string, isWide: boolean): void;
+  /** The state is replaced. */
+  onLoss(): void;
 }
 
 /** A timer whose command runs. */
@@ -55,8 +81,6 @@ export interface CommandWatch {
   batch<Result>(entries: readonly CommittedEntry[], apply: () => Result): Result;
   /** The application's code is about to run. A command of `apply` has no name. */
   enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void;
-  /** The migrations to this version are about to run. */
-  enterSwitch(entry: CommandEntry, version: number): void;
   /** The entry has its outcome. */
   leave(): void;
 }

@@ -14,6 +14,7 @@ import { MemoryStore } from './memory/memory-store.ts';
 import { answerOf } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
+import { forgetChanges } from './service/changes.ts';
 import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
@@ -151,6 +152,7 @@ function stateMachineOf(
     resultCodec: outcomeCodec(resultCodec ?? dataCodec),
     restore(data) {
       instance.outcomes = noOutcomes();
+      forgetChanges(instance);
       instance.restoring = (async () => {
         await store.methods.restore(data);
         instance.restoring = undefined;

@@ -7,6 +7,7 @@ export { verify } from './comparison/verifying.ts';
 export { noteBug } from './diagnosis/bugs.ts';
 export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';
+export { liveOf } from './events/live.ts';
 export { eventMethods } from './events/methods.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';
 export { metricsOf } from './metrics/collecting.ts';

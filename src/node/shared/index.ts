@@ -79,7 +79,7 @@ export type {
   RoutedAnswer,
   RoutedCommit,
 } from './api/routing.ts';
-export type { CallOptions } from './api/service.ts';
+export type { CallOptions, LiveOptions } from './api/service.ts';
 export type { OpenTicket, TicketMethods } from './api/tickets.ts';
 export type { TimeMethods } from './api/time.ts';
 export type { TypedEntry, TypedPartition, TypedRoute } from './api/typed.ts';
@@ -212,7 +212,6 @@ export {
   stopText,
   storedSkips,
   withoutSkipped,
-  withPayload,
 } from './formats/skips.ts';
 export {
   borrowedPart,

@@ -9,6 +9,7 @@ import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { type Backlog, backlogsOf } from './backlogs.ts';
+import { changesOf } from './changes.ts';
 import { consumersOf } from './consumers.ts';
 import { failedRecords } from './deliveries.ts';
 import type { FailedTimer } from './failed-timers.ts';
@@ -29,6 +30,7 @@ const ownQueries = new Map<string, OwnQuery>([
     '_state',
     ({ store }, input, run) => [pageOf(store, input), run((input as { call: Call }).call)],
   ],
+  ['_changes', changesOf],
   ['_outcomes', ({ instance }, from) => outcomesFrom(instance.outcomes, Number(from))],
   ['_consumers', ({ store }) => consumersOf(store)],
   ['_failed', ({ store }, input) => failedRecords(store, input)],

@@ -13,6 +13,7 @@ import { reasonOf } from '../commands/thrown.ts';
 import type { AnyDefinition, CommandEntry } from '../definition.ts';
 import type { Instance } from '../instance.ts';
 import { commandIn } from './calls.ts';
+import { noteChangeOfAnyKey, noteCommand, noteSwitch } from './changes.ts';
 import { copiedResult, failureAt, outcomeOf } from './commands.ts';
 import { applyConsumerStep, consumerCall, isEarlyStep, journalFull } from './consumers.ts';
 import { Context, type Occasion, Refused } from './context.ts';
@@ -79,6 +80,7 @@ export function applyEntry(replica: Replica, entry: CommittedEntry): unknown {
 function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry): unknown {
   const definition = version.definition as Required<AnyDefinition>;
   const decodeCommand = (input: ProposalInput): unknown => commandIn(version, input);
+  noteChangeOfAnyKey(replica.instance);
   if (version.isPlain)
     return outcomeOf({ definition, decode: decodeCommand }, replica.instance, entry);
   if (entry.type === commandType && definition.apply === undefined)
@@ -160,6 +162,7 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
     const occasion = { version, entry, ordinal, key, timeMs };
     if (step.kind === 'fireExcept' && step.timers.includes(ordinal)) {
       const data = encodeValue([timer.input, 'COMMAND_SKIPPED']);
+      noteCommand(replica, occasion);
       addRecord(store, occasion, { key, kind: 'refusal', name: timer.command, data });
     } else runCommand(replica, occasion, timer);
   }
@@ -167,16 +170,14 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
 
 /** @throws APPLY_FAILED */
 function switchTo(
-  { versions, store, hasher, instance }: Replica,
+  { versions, store, instance, hasher }: Replica,
   number: number,
   entry: CommittedEntry,
 ): Version {
   const version = versionAt(versions, number);
-  if (store.header.version > 0) {
-    versionsBetween(versions, store.header.version, number);
-    instance.watch?.enterSwitch(entry, number);
-  }
+  if (store.header.version > 0) versionsBetween(versions, store.header.version, number);
   const timeMs = advance(store, entry);
+  noteSwitch({ instance, store, versions }, version);
   try {
     store.switchTo(version, new Context({ version, entry, ordinal: 0, key: '', timeMs }));
   } catch (cause) {
@@ -205,6 +206,7 @@ function runCommand(
   const name = 'inputs' in cause ? cause.name : cause.command;
   const timer = 'inputs' in cause ? undefined : { key, id: cause.id, ordinal: occasion.ordinal };
   instance.watch?.enter(entry, name, timer);
+  noteCommand(replica, occasion);
   let step: Bug = 'apply';
   let outcome: unknown;
   try {
@@ -258,11 +260,12 @@ function takeEffects({ store, hasher }: Replica, occasion: Occasion, context: Co
 }
 
 /** The command still succeeds, because what it has changed stays. */
-function reportOtherKey({ onBug }: Instance<object>, entry: CommandEntry, name: string): void {
+function reportOtherKey(instance: Instance<object>, entry: CommandEntry, name: string): void {
   const error = new TypeError(
     `the command ${name} has added or deleted an entry of another key than its own, which a split or merge would lose; keep such data under one key, or leave out keyed`,
   );
-  onBug?.({ partitionId: entry.partitionId, index: entry.index, error });
+  noteChangeOfAnyKey(instance);
+  instance.onBug?.({ partitionId: entry.partitionId, index: entry.index, error });
 }
 
 /** Every node gives its caller the same copy of the details. */

@@ -46,6 +46,8 @@ export interface PageRequest extends Place {
   readonly consumer: string | undefined;
   /** Where a consumer's reading goes on if that is further; it may be beyond the last position. */
   readonly ahead?: Spans;
+  /** Leaves out the records of other keys. Earlier releases ignore it. */
+  readonly key?: string;
   /** Asks for no records. */
   readonly isProbe: boolean;
 }
@@ -92,6 +94,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     [through, count] = [record.position, count + 1];
     if (record.kind === 'failed' || (record.kind === 'refusal' && !refusals)) continue;
     if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
+    if (request.key !== undefined && record.key !== request.key) continue;
     records.push(record);
     length += record.key.length + record.data.length;
   }

@@ -7,6 +7,7 @@ import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
+import { liveOf } from '../../node/services/events/live.ts';
 import { eventMethods } from '../../node/services/events/methods.ts';
 import { keysByMachine } from '../../node/services/routing/machine-keys.ts';
 import { machineMethods } from '../../node/services/routing/machine-methods.ts';
@@ -49,7 +50,11 @@ export interface Parts {
 }
 
 export function nodeProxy(parts: Parts): KommanderNode {
-  const { settings, thread, view, machines, events, close } = parts;
+  const { settings, thread, view, machines, events } = parts;
+  const close = (): Promise<void> =>
+    parts.close().finally(() => {
+      for (const listener of owner.onClose) listener();
+    });
   const { nodeId } = settings;
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
     ((...given: Parameters<Methods[Name]>) =>
@@ -95,7 +100,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
       return position;
     },
     ...eventMethods(() => owner),
-    service: (machine) => serviceHandle(owner, machine) as never,
+    service: (machine) => serviceHandle(owner, machine, liveOf) as never,
     ...machineMethods(() => owner, settings, {
       route: (key) => routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting)),
       splitPartition: proxied('splitPartition'),
@@ -158,6 +163,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     },
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
+    onClose: new Set(),
     awaitEntry: (...given) => thread.call('awaitEntry', given),
     keysOf: keysByMachine({
       settings,

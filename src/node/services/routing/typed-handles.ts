@@ -47,6 +47,8 @@ export interface Owner {
   /** The node's time in milliseconds since 1970. */
   readonly timeMs: () => number;
   readonly timing: Timing;
+  /** Called when the node has closed, after which its timers may never fire. */
+  readonly onClose: Set<() => void>;
   /** Waits until some replica has applied this entry. @throws as `entries` */
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;
   /** @throws INVALID_ARGUMENT this node was not given the machine */

@@ -1,0 +1,99 @@
+// Tells live queries and the subscriptions of one key which keys the commands of a replica have
+// had. The replica's own node is called at once, and other nodes ask. None of this is a part of the
+// state, and a replica that nobody has asked keeps nothing.
+
+import type { ChangeLog, Instance } from '../instance.ts';
+import type { Occasion } from './context.ts';
+import { isKey } from './formats.ts';
+import { type ServiceStore, storageOf } from './store.ts';
+import type { Version, Versions } from './versions.ts';
+
+/** A log keeps between one and two times so many characters. A key counts 16 more than it has. */
+export const keptLength = 262_144;
+
+interface Source {
+  readonly instance: Instance<object>;
+  readonly store: ServiceStore;
+  readonly versions: Versions;
+}
+
+export interface ChangesRequest {
+  /** Becomes the id of the log if the replica has none, and so is never used twice. */
+  readonly id: string;
+  /** The `count` of the last answer. Absent: no keys are wanted. */
+  readonly after?: number | undefined;
+}
+
+export interface Changes {
+  /** Answers with different ids say nothing about what has changed between them. */
+  readonly id: string;
+  readonly count: number;
+  /** Of the commands since `after`; undefined if they are no longer known. */
+  readonly keys: readonly string[] | undefined;
+  /** Since `after`, something may have changed other keys than these. */
+  readonly isWide: boolean;
+  /** The last position of the journal. */
+  readonly position: number;
+}
+
+/** Called before a command runs, and so before the journal has its records. */
+export function noteCommand({ instance, store }: Source, { version, entry, key }: Occasion): void {
+  if (instance.changes === undefined) return;
+  instance.listener?.onProgress(entry.index, store.header.marks.lastPosition);
+  note(instance, key, key === '' || !keepsToKeys(version));
+}
+
+/** Called before a switch. Without a version, a partition answers from the newest `initial`. */
+export function noteSwitch({ instance, store, versions }: Source, version: Version): void {
+  const isSame = store.header.version === 0 && version === versions.newest && keepsToKeys(version);
+  if (!isSame) noteChangeOfAnyKey(instance);
+}
+
+/** Makes all live queries of the partition run again. Call it while the entry is applied. */
+export function noteChangeOfAnyKey(instance: Instance<unknown>): void {
+  note(instance, '', true);
+}
+
+/** Called when the state is replaced. */
+export function forgetChanges(instance: Instance<unknown>): void {
+  instance.changes = undefined;
+  instance.listener?.onLoss();
+}
+
+function keepsToKeys({ definition }: Version): boolean {
+  return storageOf(definition)?.canSplit ?? definition.keyed === true;
+}
+
+function note({ changes: log, listener }: Instance<unknown>, key: string, isWide: boolean): void {
+  if (log === undefined) return;
+  if (log.length >= keptLength) [log.older, log.newer, log.length] = [log.newer, [], 0];
+  log.newer.push(key);
+  log.length += key.length + 16;
+  log.count += 1;
+  if (isWide) log.wideCount = log.count;
+  listener?.onChange(key, isWide);
+}
+
+/** The request may come from any client of the network. @throws TypeError */
+export function changesOf({ instance, store }: Source, given: unknown): Changes {
+  const { id, after } = Object(given) as ChangesRequest;
+  if (!isKey(id) || !(after === undefined || Number.isSafeInteger(after)))
+    throw new TypeError('the request for changes is not valid');
+  instance.changes ??= { id, count: 0, wideCount: 0, older: [], newer: [], length: 0 };
+  const log = instance.changes;
+  return {
+    id: log.id,
+    count: log.count,
+    keys: keysAfter(log, after ?? log.count),
+    isWide: log.wideCount > (after ?? log.count),
+    position: store.header.marks.lastPosition,
+  };
+}
+
+function keysAfter({ count, older, newer }: ChangeLog, after: number): string[] | undefined {
+  const wantedCount = count - after;
+  if (wantedCount <= 0) return [];
+  if (wantedCount > older.length + newer.length) return undefined;
+  const kept = wantedCount > newer.length ? older.concat(newer) : newer;
+  return [...new Set(kept.slice(-wantedCount))];
+}
