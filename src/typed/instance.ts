@@ -81,6 +81,8 @@ export interface CommandWatch {
   batch<Result>(entries: readonly CommittedEntry[], apply: () => Result): Result;
   /** The application's code is about to run. A command of `apply` has no name. */
   enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void;
+  /** The migrations to this version are about to run. */
+  enterSwitch(entry: CommandEntry, version: number): void;
   /** The entry has its outcome. */
   leave(): void;
 }

@@ -212,6 +212,7 @@ export {
   stopText,
   storedSkips,
   withoutSkipped,
+  withPayload,
 } from './formats/skips.ts';
 export {
   borrowedPart,

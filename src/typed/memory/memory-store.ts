@@ -104,16 +104,8 @@ export class MemoryStore implements ServiceStore {
         stateOutline: (focus) => lettingGo(this.#states.outline(this.state, decodeFocus(focus))),
       }),
       ...(rangesOf(newest.definition) && {
-        snapshotRange: (range) => {
-          // A split can be given up only until its target has a state, so a `split` that fails for
-          // the rest must fail now.
-          if (versionOf(versions, this.header).definition.split !== undefined)
-            partOf(versions, this.#contents, { range, isRest: true });
-          return this.#bytes(
-            partOf(versions, this.#contents, { range, isRest: false }),
-            'partBytes',
-          );
-        },
+        snapshotRange: (range) =>
+          this.#bytes(partOf(versions, this.#contents, { range, isRest: false }), 'partBytes'),
         restoreRange: async (range, data, sourceIndex = 0, _index, timestamp) => {
           // The node also calls this method to empty a replica, which a snapshot will fill again.
           const isEmptying = data === undefined && range.endHash - range.fromHash >= 2 ** 32;

@@ -170,12 +170,15 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
 
 /** @throws APPLY_FAILED */
 function switchTo(
-  { versions, store, instance, hasher }: Replica,
+  { versions, store, hasher, instance }: Replica,
   number: number,
   entry: CommittedEntry,
 ): Version {
   const version = versionAt(versions, number);
-  if (store.header.version > 0) versionsBetween(versions, store.header.version, number);
+  if (store.header.version > 0) {
+    versionsBetween(versions, store.header.version, number);
+    instance.watch?.enterSwitch(entry, number);
+  }
   const timeMs = advance(store, entry);
   noteSwitch({ instance, store, versions }, version);
   try {
