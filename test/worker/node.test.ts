@@ -321,11 +321,14 @@ test('a subscription follows a split, and a consumer is listed', async () => {
     stateMachine: counters,
   });
   const { items } = follow(other.subscribe(counters, { consumer: 'mails' }));
+  const live = follow(other.service(counters).one.live('key 0'));
+  const own = follow(other.subscribe(counters, { key: 'key 0' }));
   const addAll = () => Promise.all(keys.map((key) => other.service(counters).add(key)));
   await addAll();
   await other.splitPartition(1);
   await addAll();
   await until(() => items.length === 2 * keys.length);
   assert.deepEqual(tally(items), counted(1, 2));
+  await until(() => live.items.at(-1) === 2 && own.items.length === 2);
   assert.equal((await other.consumers(counters))[0]?.name, 'mails');
 });

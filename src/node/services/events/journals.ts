@@ -13,6 +13,7 @@ import type { WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { ask, type ServiceAccess, versionAt } from '../routing/service-handles.ts';
+import { sharedCall } from './sharing.ts';
 
 export const retryPauseMs = 100;
 
@@ -58,19 +59,28 @@ export class Journals {
 
   /**
    * Runs one of the library's own queries; undefined if the range has changed. A local read does
-   * not wake the partition.
+   * not wake the partition. With `isShared`, others may get the same value.
    */
   async read<Value>(
     range: MachineRange,
-    query: { readonly name: string; readonly input?: unknown },
+    query: { readonly name: string; readonly input?: unknown; readonly isShared?: boolean },
     consistency: 'local' | 'linearizable',
   ): Promise<{ readonly value: Value; readonly index: LogIndex } | undefined> {
     const { access } = this;
     const route = access.keys.routeAt(range.fromHash);
     const call = this.#callOf(query.name, query.input);
-    const { answer, index } = await this.#patiently((limits) =>
-      ask(access, route, call, { ...limits, consistency }),
-    );
+    const { partitionId, rangeVersion } = range;
+    const knownIndex = this.#knownIndexes.get(partitionId) ?? 0;
+    const asking = (limits: Pick<WaitOptions, 'signal'>) =>
+      this.patiently((rest) => ask(access, route, call, { ...rest, consistency }), limits.signal);
+    const { timeoutMs, signal } = this.#limits;
+    const name =
+      query.isShared &&
+      consistency === 'local' &&
+      JSON.stringify([partitionId, rangeVersion, knownIndex, timeoutMs, query]);
+    const { answer, index } = await (name
+      ? sharedCall(access.owner, { name, signal }, asking)
+      : asking(this.#limits));
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
       return await this.read(range, query, 'linearizable');
@@ -81,7 +91,7 @@ export class Journals {
   async write(range: MachineRange, step: ConsumerStep): Promise<void> {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
-    await this.#patiently(async (limits) => {
+    await this.patiently(async (limits) => {
       // A plain version takes the entry for a command that it cannot decode.
       await this.#checkVersion(range, limits);
       const { partitionId, index, result } = await route.replicate(callType, data, limits);
@@ -113,12 +123,23 @@ export class Journals {
     }
   }
 
-  /** @throws ABORTED */
-  pause(delayMs: number): Promise<void> {
-    const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: this.#limits.signal };
-    return waited<void>(limits, (wait) => {
-      this.access.owner.timing.clock.setTimer(delayMs, () => wait.succeed());
-    });
+  /** Ends early when the node closes. @throws ABORTED */
+  async pause(
+    delayMs: number,
+    signal: AbortSignal | undefined = this.#limits.signal,
+  ): Promise<void> {
+    const { timing, onClose } = this.access.owner;
+    let wake = (): void => {};
+    const timer = timing.clock.setTimer(delayMs, () => wake());
+    try {
+      await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+        wake = () => wait.succeed();
+        onClose.add(wake);
+      });
+    } finally {
+      timer.cancel();
+      onClose.delete(wake);
+    }
   }
 
   noteIndex(partitionId: PartitionId, index: LogIndex): void {
@@ -140,20 +161,23 @@ export class Journals {
     return { name, key: '', firstVersion, lastVersion: newest.number, inputs: [input] };
   }
 
-  async #patiently<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
+  /** Repeats a call while its errors may pass, until the timeout. */
+  async patiently<Result>(
+    attempt: (limits: WaitOptions) => Promise<Result>,
+    signal: AbortSignal | undefined = this.#limits.signal,
+  ): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
-    const { signal } = this.#limits;
     const deadlineMs = clock.monotonicMs() + this.#limits.timeoutMs;
     for (;;) {
       const restMs = Math.max(1, Math.floor(deadlineMs - clock.monotonicMs()));
       try {
-        return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
+        return await attempt({ timeoutMs: Math.min(attemptMs, restMs), ...(signal && { signal }) });
       } catch (error) {
         const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
         if (!mayPass || signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs)
           throw error;
       }
-      await this.pause(retryPauseMs);
+      await this.pause(retryPauseMs, signal);
     }
   }
 }

@@ -24,7 +24,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
   async function* subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
     const access = accessTo(ownerOf(), machine);
     const runner = newRunner();
-    yield* itemsOf(access, await subscriptionSettings(access.versions, options), runner);
+    yield* itemsOf(access, await subscriptionSettings(access, options), runner);
   }
   function journalsOf(machine: unknown, options: WaitOptions | undefined): Journals {
     const owner = ownerOf();
@@ -45,7 +45,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       const access = accessTo(ownerOf(), machine);
       if (typeof given !== 'function') throw badArgument('handler', given);
       const handler = given as Work['handler'];
-      const settings = await consumeSettings(access.versions, options);
+      const settings = await consumeSettings(access, options);
       await consume({ ...settings, access, handler, newRunner });
     },
     async failedEvents(machine, consumer, options) {

@@ -1,25 +1,34 @@
 // Checks the options of a subscription, and those that exclude each other.
 
 import { invalidOption } from '../../../base/errors.ts';
-import { piecesOf } from '../../../base/hash-spans.ts';
-import { aFlag, aName, settingsOf, timerMsMax } from '../../../base/option-table.ts';
+import { allHashes, piecesOf } from '../../../base/hash-spans.ts';
+import {
+  aFlag,
+  aName,
+  type OptionRow,
+  settingsOf,
+  timerMsMax,
+} from '../../../base/option-table.ts';
 import { isObject } from '../../../base/plain-object.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
-import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
 import { leaseMsMax } from '../../../typed/service/consumers.ts';
-import { deliveryLimits } from '../../../typed/service/deliveries.ts';
-import type { Call } from '../../../typed/service/formats.ts';
+import { deliveryLimits, hashRange } from '../../../typed/service/deliveries.ts';
+import { type Call, isKey, keyLengthMax } from '../../../typed/service/formats.ts';
 import { type Beginning, beginnings } from '../../../typed/service/pages.ts';
 import type { Versions } from '../../../typed/service/versions.ts';
 import type { ConsumeOptions, SubscribeOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
 import { type Cursor, emptyCursor, parseCursor } from './cursor.ts';
 
-const defaultTimeoutMs = 60_000;
+export const defaultTimeoutMs = 60_000;
 const defaultLeaseMs = 30_000;
 
 export interface SubscriptionSettings {
   readonly cursor: Cursor;
+  readonly key: string | undefined;
+  readonly onIdle: InnerOptions['_onIdle'];
   readonly from: Beginning;
   /** The query whose answers come first. */
   readonly state: Call | undefined;
@@ -29,6 +38,15 @@ export interface SubscriptionSettings {
   readonly leaseMs: number;
   readonly whenFull: SubscribeOptions['whenFull'];
   readonly limits: { readonly timeoutMs: number; readonly signal?: AbortSignal };
+}
+
+/** The options of a subscription with the one that only the port passes. */
+export interface InnerOptions extends SubscribeOptions {
+  /**
+   * Called when the subscription has begun, and whenever it has no item. Until the next item, the
+   * function gives a cursor that also passes the records which are not for this subscription.
+   */
+  readonly _onIdle?: ((cursorNow: () => string) => void) | undefined;
 }
 
 export interface WorkSettings {
@@ -44,7 +62,13 @@ export interface ConsumeSettings {
   readonly working: WorkSettings;
 }
 
+export const limitsTable: Readonly<Record<'timeoutMs' | 'signal', OptionRow>> = {
+  timeoutMs: { min: 1, max: timerMsMax },
+  signal: { expected: 'an AbortSignal', accepts: isObject, allowsNull: true },
+};
+
 const table = {
+  key: { expected: `a well-formed text of at most ${keyLengthMax} characters`, accepts: isKey },
   after: {
     expected: 'a cursor',
     accepts: (it: unknown) => typeof it === 'string',
@@ -59,11 +83,10 @@ const table = {
   leaseMs: { min: 1_000, max: leaseMsMax },
   hold: aName,
   whenFull: { choices: ['drop', 'refuse'] },
-  timeoutMs: { min: 1, max: timerMsMax },
-  signal: { expected: 'an AbortSignal', accepts: isObject, allowsNull: true },
+  ...limitsTable,
 };
 
-const { after: _after, hold: _hold, ...readingTable } = table;
+const { key: _key, after: _after, hold: _hold, ...readingTable } = table;
 
 /** The bounds and defaults are those of the worker of a queue. */
 const consumeTable = {
@@ -78,7 +101,7 @@ const consumeTable = {
 
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */
 export async function consumeSettings(
-  versions: Versions,
+  access: ServiceAccess,
   given: ConsumeOptions | undefined,
 ): Promise<ConsumeSettings> {
   const { concurrency, attempts, backoffMs, onError, ...reading } = settingsOf<
@@ -86,18 +109,25 @@ export async function consumeSettings(
   >(consumeTable as never, checkedOptions(given), { owner: 'consume' });
   return {
     name: reading.consumer,
-    reading: await subscriptionSettings(versions, reading),
+    reading: await subscriptionSettings(access, reading),
     working: { concurrency, attempts, backoffMs, onError },
   };
 }
 
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */
 export async function subscriptionSettings(
-  versions: Versions,
-  given: SubscribeOptions | undefined,
+  { versions, keys }: ServiceAccess,
+  given: InnerOptions | undefined,
 ): Promise<SubscriptionSettings> {
   const scope = { owner: 'a subscription' };
-  const options = settingsOf<SubscribeOptions>(table as never, checkedOptions(given), scope);
+  const onIdle = given?._onIdle;
+  const own = onIdle === undefined ? table : { ...table, _onIdle: consumeTable.onError };
+  const options = settingsOf<SubscribeOptions>(
+    own as never,
+    checkedOptions(given as ConsumeOptions),
+    scope,
+  );
+  const { key } = options;
   const after = options.after ?? undefined;
   const { from = 'first', refusals = false, consumer, hold, leaseMs, whenFull, signal } = options;
   const isFromState = typeof from !== 'string';
@@ -110,13 +140,22 @@ export async function subscriptionSettings(
     throw invalidOption('leaseMs', 'needs consumer');
   if ((consumer ?? hold) === undefined && whenFull !== undefined)
     throw invalidOption('whenFull', 'needs consumer or hold');
+  if (key !== undefined && (consumer ?? hold) !== undefined)
+    throw invalidOption('key', 'cannot be given with consumer or hold, which stand for all keys');
   const cursor = after === undefined ? emptyCursor() : parseCursor(after);
-  if (after !== undefined && !isFromState && piecesOf(cursor.positions).some((it) => !it.value))
-    throw invalidOption('from', 'must name the query, because the cursor is amid its answers');
+  const range = key === undefined ? allHashes : hashRange(keys.hashOf(key));
+  const isPartial = piecesOf(cursor.positions, range).some(({ value }) => value === 0);
+  if (after !== undefined && isPartial && !isFromState)
+    throw invalidOption(
+      'from',
+      'must name the query, because the cursor is amid its answers; or else the cursor is that of another key',
+    );
   return {
     cursor,
+    key,
+    onIdle,
     from: isFromState ? 'now' : from,
-    state: isFromState ? await stateCall(versions, from) : undefined,
+    state: isFromState ? await stateCall(versions, from, key) : undefined,
     refusals,
     consumer,
     hold,
@@ -129,16 +168,22 @@ export async function subscriptionSettings(
 async function stateCall(
   versions: Versions,
   { query: name, input }: { readonly query: string; readonly input?: unknown },
+  key: string | undefined,
 ): Promise<Call> {
   const { queries, number: lastVersion } = versions.newest;
   const query = queries.get(name);
-  if (query === undefined || query.options?.key !== undefined)
-    throw invalidOption('from', 'must name a query of the machine that has no key');
+  const wanted = key === undefined ? 'no key' : "the subscription's key";
+  const refusal = () =>
+    invalidOption('from', `must name a query of the machine that has ${wanted}`);
+  if (query === undefined || (query.options?.key === undefined) !== (key === undefined))
+    throw refusal();
   try {
     const { value } = await parsed(query.options?.input, input);
     const firstVersion = sameSince(versions, 'queries', name);
-    return { name, key: '', firstVersion, lastVersion, inputs: [value] };
+    if (keyOf(query, value) === (key ?? ''))
+      return { name, key: '', firstVersion, lastVersion, inputs: [value] };
   } catch (cause) {
     throw refusedArgument('input', cause);
   }
+  throw refusal();
 }

@@ -2,6 +2,7 @@
 // taken the last item, so a slow subscriber only falls behind in the journal. The records of a key
 // are in one journal at a time, in order; that is all that splits and merges need.
 
+import { must } from '../../../base/assert.ts';
 import {
   advance,
   allHashes,
@@ -19,10 +20,12 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { Answer } from '../../../typed/service/answering.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { cursorGone } from '../../../typed/service/consumers.ts';
+import { hashRange } from '../../../typed/service/deliveries.ts';
 import type { Call } from '../../../typed/service/formats.ts';
 import { passLeaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
-import { aborted } from '../../shared/index.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import { aborted, waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-handles.ts';
 import { Alarms } from './alarms.ts';
@@ -31,6 +34,7 @@ import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
 import { contentOf, placeOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
+import { type Watch, type Watching, watchFor } from './watches.ts';
 
 /** A named consumer acknowledges at least this often, between two items. */
 const turnMsMax = 1_000;
@@ -58,19 +62,98 @@ export async function* itemsOf(
   settings: SubscriptionSettings,
   runner: string,
 ): AsyncGenerator<object, void> {
-  const subscription = subscriptionOf(access, settings, runner);
+  const { key } = settings;
+  const own = key === undefined ? access : narrowed(access, key);
+  const subscription = subscriptionOf(own, settings, runner);
   const { alarms } = subscription;
   try {
     await begin(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
+    if (key !== undefined) return yield* keyItems(subscription, access, key);
+    const cursorNow = (): string => formatCursor(subscription.cursor);
     for (;;) {
+      settings.onIdle?.(cursorNow);
       const range = await alarms.next(settings.limits.signal);
       // Local answers never wait, and many of them in a row would block the node.
       await nextTurn(access.owner.timing.clock);
-      yield* turnItems(subscription, range);
+      const page = yield* turnItems(subscription, range);
+      // A consumer waits for the claims of others too.
+      const position = page && settings.consumer === undefined ? page.through : undefined;
+      if (page?.isLast) alarms.ringAfter(range, page.index, position);
+      else if (page !== undefined) alarms.ring(range);
     }
   } finally {
     alarms.close();
+  }
+}
+
+/** The service as if its only partition had only the hash of this key. */
+function narrowed(access: ServiceAccess, key: string): ServiceAccess {
+  const { keys } = access;
+  const own = hashRange(keys.hashOf(key));
+  const ranges = (): MachineRange[] =>
+    keys
+      .ranges()
+      .filter(({ fromHash, endHash }) => fromHash <= own.fromHash && own.fromHash < endHash)
+      .map((range) => ({ ...range, ...own }));
+  return { ...access, keys: { ...keys, ranges } };
+}
+
+/**
+ * Reads only after a command of the key. Meanwhile the cursor follows the watch, so the records of
+ * other keys are never read, and may be dropped.
+ */
+async function* keyItems(
+  subscription: Subscription,
+  whole: ServiceAccess,
+  key: string,
+): AsyncGenerator<object, void> {
+  const { access, journals, cursor, limits, onIdle } = subscription;
+  const hashes = hashRange(access.keys.hashOf(key));
+  let watching: Watching | undefined;
+  /** The watch as it was before the change that has ended the wait. */
+  let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
+  let wake = (): void => {};
+  const watchNow = (): Watch => must(watching?.watches[0], 'a key has an owner');
+  const onChange = (): void => {
+    const { range, index, position, localPosition } = watchNow();
+    journals.noteIndex(range.partitionId, index);
+    ended = { range, position, localPosition };
+    wake();
+  };
+  const watchAnew = async (rest: WaitOptions): Promise<void> => {
+    watching?.cancel();
+    ended = undefined;
+    watching = watchFor(whole, { key, isExact: true, onChange });
+    await watching.begun(rest);
+  };
+  const passOthers = (): Cursor => {
+    advance(cursor.positions, hashes, (ended ?? watchNow()).position);
+    return cursor;
+  };
+  try {
+    for (let before: typeof ended; ; before = ended) {
+      onIdle?.(() => formatCursor(cursor));
+      await journals.patiently(watchAnew);
+      journals.noteIndex(watchNow().range.partitionId, watchNow().index);
+      for (let page: ReadPage | undefined; !page?.isLast; ) {
+        await nextTurn(access.owner.timing.clock);
+        const range = must(access.keys.ranges()[0], 'a key has an owner');
+        const isSame =
+          before?.range.partitionId === range.partitionId &&
+          before.range.rangeVersion === range.rangeVersion;
+        const ahead = isSame ? evenSpans(before?.localPosition ?? 0) : undefined;
+        page = yield* turnItems(subscription, range, ahead);
+      }
+      onIdle?.(() => formatCursor(passOthers()));
+      await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
+        wake = () => wait.succeed();
+        if (ended !== undefined) wake();
+      });
+      passOthers();
+    }
+  } finally {
+    watching?.cancel();
   }
 }
 
@@ -139,10 +222,19 @@ function requested({ cursor, unbound }: Subscription, range: SpanRange): Spans {
 }
 
 function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolean): PageRequest {
-  const { cursor, from, refusals, consumer } = subscription;
+  const { cursor, from, refusals, consumer, key } = subscription;
   const positions = consumer === undefined ? requested(subscription, range) : evenSpans(0);
   const origins = only(cursor.origins, range);
-  return { range, positions, origins, from, refusals, consumer, isProbe };
+  return {
+    range,
+    positions,
+    origins,
+    from,
+    refusals,
+    consumer,
+    isProbe,
+    ...(key !== undefined && { key }),
+  };
 }
 
 /** Undefined if the range has changed. @throws CURSOR_GONE */
@@ -154,7 +246,7 @@ export async function readPage(
 ): Promise<ReadPage | undefined> {
   const { journals, consumer, cursor, from } = subscription;
   const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
-  const query = { name: '_page', input };
+  const query = { name: '_page', input, isShared: consumer === undefined };
   // The present must include every write that was acknowledged before.
   const isPresent = kind === 'probe' && from === 'now' && !hasBegun(cursor, range);
   let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
@@ -202,18 +294,19 @@ async function* stateItems(subscription: Subscription, call: Call): AsyncGenerat
   }
 }
 
-/** The items of one page of a partition. */
+/** The items of one page of a partition. @returns the page, if all its items were given */
 async function* turnItems(
   subscription: Subscription,
   range: MachineRange,
-): AsyncGenerator<object, void> {
+  ahead?: Spans,
+): AsyncGenerator<object, ReadPage | undefined> {
   const { access, alarms, consumer, hold, cursor, limits } = subscription;
   const { clock } = access.owner.timing;
-  let page = await readPage(subscription, range, 'records');
+  let page = await readPage(subscription, range, 'records', ahead);
   const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
   if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
   else if (page === undefined) alarms.ring(range);
-  if (page === undefined) return;
+  if (page === undefined) return undefined;
   adopt(subscription, page);
   update(subscription.unbound, range, () => 0);
   const name = consumer ?? hold;
@@ -227,13 +320,13 @@ async function* turnItems(
       if (name !== undefined) done = only(cursor.positions, range);
       if (clock.monotonicMs() < endMs) continue;
       isEnding = false;
-      return alarms.ring(range);
+      alarms.ring(range);
+      return undefined;
     }
-    [done, isEnding] = [only(cursor.positions, range), false];
-    if (page.isLast) alarms.ringAfter(range, page.index);
-    else alarms.ring(range);
+    if (name !== undefined) [done, isEnding] = [only(cursor.positions, range), false];
+    return page;
   } finally {
-    const isFurther = JSON.stringify(done) !== JSON.stringify(page.positions);
+    const isFurther = name && JSON.stringify(done) !== JSON.stringify(page.positions);
     if (name !== undefined && (isClaimed || isFurther))
       await acknowledge(subscription, { name, range, positions: done, isEnding });
   }
@@ -306,7 +399,10 @@ async function acknowledge({ journals, runner }: Subscription, progress: Progres
 }
 
 /** Moves the cursor to each item before it gives that item, and then to the end of the page. */
-function* pageItems({ access, cursor }: Subscription, page: ReadPage): Generator<object, void> {
+function* pageItems(
+  { access, cursor, key }: Subscription,
+  page: ReadPage,
+): Generator<object, void> {
   const { positions } = cursor;
   const { range, records } = page;
   const pass = (hashes: SpanRange, position: number): void => {
@@ -320,7 +416,7 @@ function* pageItems({ access, cursor }: Subscription, page: ReadPage): Generator
     // Records from both sides of a merge may share a position, but never a hash too.
     const isShared = records[at + 1]?.position === position;
     pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
-    if (!isNew) continue;
+    if (!isNew || (key !== undefined && record.key !== key)) continue;
     yield { ...contentOf(record, id), cursor: formatCursor(cursor) };
   }
   pass(range, page.through);

@@ -43,7 +43,7 @@ export interface ServiceAccess {
   readonly firstCalls: FirstCalls;
 }
 
-interface Method {
+export interface Method {
   readonly access: ServiceAccess;
   readonly kind: 'commands' | 'queries';
   readonly name: string;
@@ -76,15 +76,18 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
   return access;
 }
 
+/** Makes `live` of a query. It is passed in, because live queries are built on this file. */
+type LiveOf = (method: Method) => unknown;
+
 /** @throws INVALID_ARGUMENT */
-export function serviceHandle(owner: Owner, machine: unknown): object {
+export function serviceHandle(owner: Owner, machine: unknown, liveOf: LiveOf): object {
   const access = accessTo(owner, machine);
-  const handle = handles.get(access) ?? newHandle(access);
+  const handle = handles.get(access) ?? newHandle(access, liveOf);
   handles.set(access, handle);
   return handle;
 }
 
-function newHandle(access: ServiceAccess): object {
+function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
   const methodsOf = (kind: Method['kind']): Method[] =>
     Array.from(access.versions.newest[kind], ([name, operation]) => {
       return { access, kind, name, operation, sameSince: sameSince(access.versions, kind, name) };
@@ -96,7 +99,9 @@ function newHandle(access: ServiceAccess): object {
   });
   const queries = methodsOf('queries').map((method) => [
     method.name,
-    (given: unknown, options?: ReadOptions) => read(method, given, options),
+    Object.assign((given: unknown, options?: ReadOptions) => read(method, given, options), {
+      live: liveOf(method),
+    }),
   ]);
   return Object.freeze(Object.fromEntries([...commands, ...queries]) as object);
 }
@@ -259,17 +264,20 @@ async function attempted(result: Promise<unknown>): Promise<unknown> {
   }
 }
 
-async function read(
+/** @param checked the input, if the schema has been run already */
+export async function read(
   method: Method,
   given: unknown,
   readOptions: ReadOptions | undefined,
+  checked?: Parsed,
 ): Promise<unknown> {
   const { access, name, operation } = method;
   const { keys } = access;
   const time = new CallTime(access.owner.timing, checkedOptions<ReadOptions>(readOptions));
-  const { value: input } = await inTime(time, parsedInput(operation, given));
+  const { value: input } = checked ?? (await inTime(time, parsedInput(operation, given)));
   const key = valid(keyOf, operation, input);
-  if (!keys.isPlaced()) return keys.oncePlaced(time.rest(), (rest) => read(method, given, rest));
+  if (!keys.isPlaced())
+    return keys.oncePlaced(time.rest(), (rest) => read(method, given, rest, { value: input }));
   const askAt = async (route: Route): Promise<unknown> => {
     const options = time.rest();
     const [call, rest] = isSettled(method, route)
@@ -459,13 +467,13 @@ function inTime<Value>(
 }
 
 /** @throws INVALID_ARGUMENT */
-function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
+export function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
   const parsing = valid(parsed, options?.input, given);
   return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
 }
 
 /** @throws INVALID_ARGUMENT */
-function valid<Given extends readonly unknown[], Value>(
+export function valid<Given extends readonly unknown[], Value>(
   make: (...given: Given) => Value,
   ...given: Given
 ): Value {

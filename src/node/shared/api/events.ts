@@ -68,6 +68,8 @@ export type SubscriptionItem<
   | (Query extends unknown ? Item<'state', StatePart<Service['queries'][Query]>> : never);
 
 export interface SubscribeOptions<Refusals = boolean, Query = string, Input = unknown> {
+  /** Gives only the items of this key. A query in `from` must have the same key. */
+  readonly key?: string | undefined;
   /** The cursor of the last item that you have dealt with; null counts as none. */
   readonly after?: string | null | undefined;
   /**

@@ -35,14 +35,32 @@ export interface CommandMethod<Command> {
   attempt(...given: Arguments<Command, CallOptions>): Promise<Attempt<Command>>;
 }
 
+export interface LiveOptions {
+  /** Milliseconds for which a partition may be unavailable, 1 … 2^31 - 1. Default: 60,000. */
+  readonly timeoutMs?: number;
+  /** Ends the live query with ABORTED. */
+  readonly signal?: AbortSignal;
+}
+
 /** @throws INVALID_ARGUMENT, MACHINE_VERSION, REQUEST_REFUSED the query has thrown */
 export type QueryMethod<Query> = (
   ...given: Arguments<Query, Omit<ReadOptions, 'key'>>
 ) => Promise<AnswerOf<Query>>;
 
+export interface LiveMethod<Query> {
+  /**
+   * The present answer, and a new one whenever it has changed. No answer is older than the one
+   * before it, and a slow reader gets only the latest. It begins when the first is asked for.
+   *
+   * @throws QUEUE_FULL the service has 100,000 live queries on this node
+   * @throws INVALID_OPTION, ABORTED, NODE_CLOSED, and as the query, if that lasts for `timeoutMs`
+   */
+  live(...given: Arguments<Query, LiveOptions>): AsyncGenerator<AnswerOf<Query>, void>;
+}
+
 type Methods<Commands, Queries> = {
   readonly [Name in keyof Commands]: CommandMethod<Commands[Name]>;
-} & { readonly [Name in keyof Queries]: QueryMethod<Queries[Name]> };
+} & { readonly [Name in keyof Queries]: QueryMethod<Queries[Name]> & LiveMethod<Queries[Name]> };
 
 /** The handle of a service, for example `ServiceHandle<typeof shows>`. */
 export type ServiceHandle<

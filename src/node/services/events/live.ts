@@ -1,0 +1,262 @@
+// Live queries. Those with the same input share one answer. It is read when it may have changed and
+// a reader waits for it, one linearizable read after the other, so that no answer goes back.
+
+import { isDeepStrictEqual } from 'node:util';
+import { KommanderError } from '../../../base/errors.ts';
+import { settingsOf } from '../../../base/option-table.ts';
+import { nextTurn } from '../../../base/sleep.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import type { Parsed } from '../../../typed/commands/schema.ts';
+import { NotDataError } from '../../../typed/data/rows.ts';
+import { keyOf } from '../../../typed/service/calls.ts';
+import { decodeValue, encodeValue } from '../../../typed/service/formats.ts';
+import type { LiveOptions, Wait, WaitOptions } from '../../shared/index.ts';
+import { checkedOptions, waited } from '../../shared/index.ts';
+import { CallTime } from '../routing/call-time.ts';
+import {
+  type Method,
+  parsedInput,
+  read,
+  type ServiceAccess,
+  valid,
+} from '../routing/service-handles.ts';
+import { Journals } from './journals.ts';
+import { defaultTimeoutMs, limitsTable } from './subscribe-options.ts';
+import { type Watching, watchFor } from './watches.ts';
+
+export const liveLimits = {
+  /** Live queries of one service on one node. */
+  readersMax: 100_000,
+  /** Their reads that are under way. */
+  readsMax: 256,
+} as const;
+
+/** A query with its checked input. */
+interface Question {
+  /** Equal for equal queries and inputs. */
+  readonly id: string;
+  /** Undefined if the query has none. */
+  readonly key: string | undefined;
+  readonly read: (limits: WaitOptions) => Promise<unknown>;
+}
+
+/** `text` is by `encodeValue`. Only `combine` can make an answer that has none. */
+type Answer = { readonly text: string } | { readonly text?: undefined; readonly value: unknown };
+
+interface Reader {
+  /** What the reader has had last. */
+  last: Answer | undefined;
+  /** The `changeCount` when it has asked for the next answer. */
+  neededCount: number;
+  wait: Wait<Answer | undefined> | undefined;
+  hasLeft: boolean;
+}
+
+interface Shared extends Question {
+  readonly timeoutMs: number;
+  readerCount: number;
+  readonly waiting: Set<Reader>;
+  /** Grows when the answer may have changed, and with a new reader, who must get the present. */
+  changeCount: number;
+  /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
+  readCount: number;
+  answer: Answer | undefined;
+  isReading: boolean;
+  watching: Watching | undefined;
+}
+
+const byAccess = new WeakMap<ServiceAccess, LiveQueries>();
+
+/** As `LiveMethod.live`. Its third argument is the input, if the schema has been run already. */
+export function liveOf(
+  method: Method,
+): (given: unknown, options?: LiveOptions, checked?: Parsed) => AsyncGenerator<unknown, void> {
+  const queries = byAccess.get(method.access) ?? new LiveQueries(method.access);
+  byAccess.set(method.access, queries);
+  return (given, options, checked) =>
+    queries.open((limits) => questionOf(method, { given, checked }, limits), options);
+}
+
+/** The input is parsed once, because a schema may give another default each time. */
+async function questionOf(
+  method: Method,
+  { given, checked }: { readonly given: unknown; readonly checked: Parsed | undefined },
+  limits: WaitOptions,
+): Promise<Question> {
+  const { access, name, operation } = method;
+  const parsing = checked ?? parsedInput(operation, given);
+  const { value } = isThenable(parsing)
+    ? await new CallTime(access.owner.timing, limits).untilParsed(parsing)
+    : parsing;
+  const key = valid(keyOf, operation, value);
+  const text = valid(encodeValue, value);
+  // The caller may change its input afterwards.
+  const input = { value: decodeValue(text) };
+  return {
+    id: `${name} ${text}`,
+    key: operation.options?.key && key,
+    read: (options) => read(method, given, options, input),
+  };
+}
+
+/** The live queries of one service on one node. */
+class LiveQueries {
+  readonly #access: ServiceAccess;
+  readonly #shared = new Map<string, Shared>();
+  /** The reads that wait for one of `readsMax` to end. */
+  readonly #queue = new Set<() => void>();
+  #readerCount = 0;
+  #readingCount = 0;
+
+  constructor(access: ServiceAccess) {
+    this.#access = access;
+  }
+
+  open(
+    questionOf: (limits: WaitOptions) => Promise<Question>,
+    options: LiveOptions | undefined,
+  ): AsyncGenerator<unknown, void> {
+    const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
+    const answers = this.#answers(reader, questionOf, options);
+    const finish = answers.return.bind(answers);
+    // A generator would end only after the next change, which may never come.
+    answers.return = (value) => {
+      reader.hasLeft = true;
+      reader.wait?.succeed(undefined);
+      return finish(value);
+    };
+    return answers;
+  }
+
+  async *#answers(
+    reader: Reader,
+    questionOf: (limits: WaitOptions) => Promise<Question>,
+    given: LiveOptions | undefined,
+  ): AsyncGenerator<unknown, void> {
+    const scope = { owner: 'a live query' };
+    const options = settingsOf<LiveOptions>(limitsTable as never, checkedOptions(given), scope);
+    const { timeoutMs = defaultTimeoutMs } = options;
+    const signal = options.signal ?? undefined;
+    const question = await questionOf({ timeoutMs, ...(signal && { signal }) });
+    const shared = this.#join(question, timeoutMs);
+    try {
+      while (!reader.hasLeft) {
+        const answer = await waited<Answer | undefined>(
+          { deadlineMs: Infinity, signal },
+          (wait) => {
+            reader.wait = wait;
+            reader.neededCount = shared.changeCount;
+            shared.waiting.add(reader);
+            offer(shared, reader);
+            this.#refresh(shared);
+          },
+        );
+        if (answer === undefined) return;
+        reader.last = answer;
+        // Each reader gets a copy that it may change.
+        yield answer.text === undefined ? answer.value : decodeValue(answer.text);
+      }
+    } finally {
+      this.#leave(shared, reader);
+    }
+  }
+
+  /** @throws QUEUE_FULL */
+  #join(question: Question, timeoutMs: number): Shared {
+    const { readersMax } = liveLimits;
+    if (this.#readerCount >= readersMax) {
+      throw new KommanderError(
+        `the service has ${readersMax} live queries on this node, the maximum; end some, or use another node`,
+        { code: 'QUEUE_FULL' },
+      );
+    }
+    const id = `${timeoutMs} ${question.id}`;
+    const shared = this.#shared.get(id) ?? {
+      ...{ ...question, id, timeoutMs, readerCount: 0, waiting: new Set<Reader>() },
+      ...{ changeCount: 0, readCount: 0, answer: undefined, isReading: false, watching: undefined },
+    };
+    this.#shared.set(id, shared);
+    this.#readerCount += 1;
+    shared.readerCount += 1;
+    shared.changeCount += 1;
+    return shared;
+  }
+
+  #leave(shared: Shared, reader: Reader): void {
+    shared.waiting.delete(reader);
+    this.#readerCount -= 1;
+    shared.readerCount -= 1;
+    if (shared.readerCount > 0) return;
+    this.#shared.delete(shared.id);
+    shared.watching?.cancel();
+  }
+
+  #refresh(shared: Shared): void {
+    if (!shared.isReading && isWanted(shared)) void this.#readWhileWanted(shared);
+  }
+
+  /** Never rejects. */
+  async #readWhileWanted(shared: Shared): Promise<void> {
+    const journals = new Journals(this.#access, { timeoutMs: shared.timeoutMs });
+    shared.isReading = true;
+    while (isWanted(shared)) {
+      // The command that has woken the query is still running, and others may follow in its batch.
+      await nextTurn(this.#access.owner.timing.clock);
+      try {
+        await journals.patiently((limits) => this.#read(shared, limits));
+        for (const reader of shared.waiting) offer(shared, reader);
+      } catch (error) {
+        for (const { wait } of shared.waiting) wait?.fail(error as Error);
+        shared.waiting.clear();
+      }
+    }
+    shared.isReading = false;
+  }
+
+  async #read(shared: Shared, limits: WaitOptions): Promise<void> {
+    await this.#access.keys.whenPlaced(limits);
+    if (shared.waiting.size === 0) return;
+    const onChange = (): void => {
+      shared.watching = undefined;
+      shared.changeCount += 1;
+      this.#refresh(shared);
+    };
+    shared.watching ??= watchFor(this.#access, { key: shared.key, isExact: false, onChange });
+    await shared.watching.begun(limits);
+    if (this.#readingCount < liveLimits.readsMax) this.#readingCount += 1;
+    else await new Promise<void>((resolve) => this.#queue.add(resolve));
+    try {
+      // Only a watch that still waits covers what happens during the read.
+      const readCount = shared.changeCount - Number(shared.watching === undefined);
+      shared.answer = answerOf(await shared.read(limits));
+      shared.readCount = readCount;
+    } finally {
+      const [next] = this.#queue;
+      if (next === undefined) this.#readingCount -= 1;
+      else if (this.#queue.delete(next)) next();
+    }
+  }
+}
+
+function isWanted({ waiting, readCount, changeCount }: Shared): boolean {
+  return waiting.size > 0 && readCount < changeCount;
+}
+
+function offer({ answer, readCount, waiting }: Shared, reader: Reader): void {
+  if (answer === undefined || readCount < reader.neededCount || isSame(answer, reader.last)) return;
+  waiting.delete(reader);
+  reader.wait?.succeed(answer);
+}
+
+function answerOf(value: unknown): Answer {
+  try {
+    return { text: encodeValue(value) };
+  } catch (error) {
+    if (error instanceof NotDataError) return { value };
+    throw error;
+  }
+}
+
+function isSame(answer: Answer, other: Answer | undefined): boolean {
+  return answer.text === undefined ? isDeepStrictEqual(answer, other) : answer.text === other?.text;
+}

@@ -1,0 +1,255 @@
+// Wakes the live queries and the subscriptions of one key when a command may have concerned them.
+// All of a node share one watch for each partition, so a write costs nothing for those of other
+// keys (docs/internals/sessions-and-feeds.md#live-queries).
+
+import { KommanderError } from '../../../base/errors.ts';
+import { watch } from '../../../base/thenables.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { ChangeListener } from '../../../typed/instance.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import type { Changes } from '../../../typed/service/changes.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import { CallTime } from '../routing/call-time.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+import { Alarms } from './alarms.ts';
+import { Journals } from './journals.ts';
+
+export const watchTimes = {
+  /** Between two questions to this node's replica, which also calls with every command. */
+  localPauseMs: 250,
+  /** Between two questions to another node. */
+  remotePauseMs: 20,
+  /** An idle partition is asked too, because no entry says that a replica is in doubt. */
+  idleMs: 5_000,
+  /** After a sweep, for each query that it has woken: sweeps take a few percent of the time. */
+  sweepPauseMs: 2,
+  /** A sweep of so few queries needs no pause. */
+  freeCount: 16,
+  /**
+   * A command of a keyed state that changes the value of another key is a bug which nothing
+   * notices. Its queries are swept this long after it, and five sweep pauses.
+   */
+  distrustMs: 30_000,
+} as const;
+
+/** What a watch calls once, at the first change after it has begun. It may be called in vain. */
+export interface Interest {
+  /** Undefined for a query that may read any key. */
+  readonly key: string | undefined;
+  /** Only the key's own commands count, as for its records in the journal. */
+  readonly isExact: boolean;
+  /** Called while a command is applied, so it must not read the state. */
+  readonly onChange: () => void;
+}
+
+export interface Watching {
+  /** A linearizable read after this has all that the watch will not report. @throws as a read */
+  readonly begun: (limits: WaitOptions) => Promise<unknown> | undefined;
+  readonly watches: readonly Watch[];
+  readonly cancel: () => void;
+}
+
+/** Wakes many queries at once, but not more often than they can be afforded. */
+interface Sweep {
+  readonly interests: Set<Interest>;
+  quietUntilMs: number;
+  timer: Timer | undefined;
+}
+
+const watchesByAccess = new WeakMap<ServiceAccess, Map<string, Watch>>();
+let logCount = 0;
+
+/** The machine's partitions must exist. */
+export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Interest): Watching {
+  const open = watchesByAccess.get(access) ?? new Map<string, Watch>();
+  watchesByAccess.set(access, open);
+  const hash = key === undefined ? undefined : access.keys.hashOf(key);
+  const watches = access.keys
+    .ranges()
+    .filter(({ fromHash, endHash }) => hash === undefined || (fromHash <= hash && hash < endHash))
+    .map((range) => {
+      const name = `${range.partitionId} ${range.rangeVersion}`;
+      const watch = open.get(name) ?? new Watch(access, range, () => open.delete(name));
+      open.set(name, watch);
+      return watch;
+    });
+  const interest: Interest = {
+    key,
+    isExact,
+    onChange() {
+      for (const watch of watches) watch.delete(interest);
+      onChange();
+    },
+  };
+  for (const watch of watches) watch.add(interest);
+  return {
+    begun(limits) {
+      if (watches.every(({ hasBegun }) => hasBegun)) return undefined;
+      const all = Promise.all(watches.map(({ begun }) => begun));
+      return new CallTime(access.owner.timing, limits).until(all, () => noAnswer(watches));
+    },
+    watches,
+    cancel() {
+      for (const watch of watches) if (watch.delete(interest)) watch.endIfUnused();
+    },
+  };
+}
+
+/**
+ * Follows the commands of one range. Whenever it cannot tell what has changed, it wakes all and
+ * ends: after a split or merge, a restore, a failure, or when another replica answers.
+ */
+export class Watch implements ChangeListener {
+  readonly begun: Promise<void>;
+  hasBegun = false;
+  readonly range: MachineRange;
+  /** The changes that were reported are at or below this index. */
+  index: LogIndex = 0;
+  /** The commands of all records up to this position were reported. */
+  position = 0;
+  /** The same by this node's replica. It holds only if the partition still has the range. */
+  localPosition = 0;
+  readonly #access: ServiceAccess;
+  readonly #onEnd: () => void;
+  readonly #ending = new AbortController();
+  readonly #byKey = new Map<string, Set<Interest>>();
+  readonly #keyless = newSweep(new Set());
+  readonly #keyed = newSweep(new Set());
+  readonly #distrusted = newSweep(this.#keyed.interests);
+
+  constructor(access: ServiceAccess, range: MachineRange, onEnd: () => void) {
+    this.range = range;
+    this.#access = access;
+    this.#onEnd = onEnd;
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    this.begun = promise;
+    watch(promise, () => {});
+    // Those who are woken read for themselves, and so meet an error that lasts.
+    void this.#follow(resolve)
+      .then(resolve, (error: unknown) => (this.#ending.signal.aborted ? resolve() : reject(error)))
+      .then(() => this.onLoss());
+  }
+
+  add(interest: Interest): void {
+    const { key, isExact } = interest;
+    if (key === undefined) this.#keyless.interests.add(interest);
+    else this.#byKey.set(key, (this.#byKey.get(key) ?? new Set()).add(interest));
+    if (key !== undefined && !isExact) this.#keyed.interests.add(interest);
+  }
+
+  /** @returns whether the watch had it */
+  delete(interest: Interest): boolean {
+    const { key } = interest;
+    if (key === undefined) return this.#keyless.interests.delete(interest);
+    const ofKey = this.#byKey.get(key);
+    if (!ofKey?.delete(interest)) return false;
+    if (ofKey.size === 0) this.#byKey.delete(key);
+    this.#keyed.interests.delete(interest);
+    return true;
+  }
+
+  endIfUnused(): void {
+    if (this.#byKey.size + this.#keyless.interests.size === 0) this.onLoss();
+  }
+
+  onProgress(index: LogIndex, position: number): void {
+    this.index = Math.max(this.index, index);
+    this.localPosition = Math.max(this.localPosition, position);
+  }
+
+  onChange(key: string, isWide: boolean): void {
+    const ofKey = this.#byKey.get(key);
+    if (ofKey !== undefined) this.#wake(ofKey);
+    this.#sweep(this.#keyless, 0);
+    if (isWide) this.#sweep(this.#keyed, 0);
+    else {
+      const { distrustMs, sweepPauseMs } = watchTimes;
+      this.#sweep(this.#distrusted, distrustMs + 5 * sweepPauseMs * this.#keyed.interests.size);
+    }
+  }
+
+  onLoss(): void {
+    if (this.#ending.signal.aborted) return;
+    this.#ending.abort();
+    this.#onEnd();
+    for (const { timer } of [this.#keyless, this.#keyed, this.#distrusted]) timer?.cancel();
+    for (const interests of [this.#keyless.interests, ...this.#byKey.values()])
+      this.#wake(interests);
+  }
+
+  #wake(interests: Set<Interest>): void {
+    for (const { onChange } of interests) onChange();
+  }
+
+  #sweep(sweep: Sweep, delayMs: number): void {
+    if (sweep.timer !== undefined || sweep.interests.size === 0) return;
+    const { clock } = this.#access.owner.timing;
+    const run = (): void => {
+      const count = Math.max(0, sweep.interests.size - watchTimes.freeCount);
+      sweep.timer = undefined;
+      sweep.quietUntilMs = clock.monotonicMs() + count * watchTimes.sweepPauseMs;
+      this.#wake(sweep.interests);
+    };
+    const waitMs = Math.max(delayMs, Math.ceil(sweep.quietUntilMs - clock.monotonicMs()));
+    if (waitMs > 0) sweep.timer = clock.setTimer(waitMs, run);
+    else run();
+  }
+
+  /** Returns when it cannot go on without a gap. */
+  async #follow(onBegun: () => void): Promise<void> {
+    const { range } = this;
+    const { owner } = this.#access;
+    const { signal } = this.#ending;
+    const timeoutMs = owner.timing.attemptMs;
+    const journals = new Journals(this.#access, { timeoutMs, signal });
+    const instance = instanceOf(owner.machineOf(range.partitionId));
+    const alarms = new Alarms(journals, timeoutMs, false);
+    const ask = (after: number | undefined, consistency: 'local' | 'linearizable') => {
+      const id = `${owner.node.nodeId} ${owner.timeMs()} ${++logCount}`;
+      const query = { name: '_changes', input: { id, after } };
+      return journals.read<Changes | undefined>(range, query, consistency);
+    };
+    if (instance !== undefined) instance.listener = this;
+    try {
+      // A replica that is cut off must not pass for one at which nothing happens.
+      let last = await ask(undefined, 'linearizable');
+      while (last !== undefined) {
+        const { value: known, index } = last;
+        const isLocal = known !== undefined && instance?.changes?.id === known.id;
+        this.position = Math.max(this.position, known?.position ?? 0);
+        this.onProgress(index, this.position);
+        this.hasBegun = true;
+        onBegun();
+        await journals.pause(isLocal ? watchTimes.localPauseMs : watchTimes.remotePauseMs);
+        alarms.ringAfter(range, index);
+        alarms.ringIn(range, watchTimes.idleMs);
+        await alarms.next(signal);
+        this.endIfUnused();
+        last = await ask(isLocal ? undefined : known?.count, 'local');
+        const changes = last?.value;
+        // A leader of an earlier release has no such query, so any entry may have changed any key.
+        if (changes === undefined && known === undefined && last?.index === index) continue;
+        if (changes?.keys === undefined || changes.id !== known?.id) return;
+        this.index = Math.max(this.index, last?.index ?? 0);
+        for (const key of changes.keys) this.onChange(key, changes.isWide);
+      }
+    } finally {
+      alarms.close();
+      if (instance?.listener === this) instance.listener = undefined;
+    }
+  }
+}
+
+function noAnswer(watches: readonly Watch[]): KommanderError {
+  const partitionId = watches.find(({ hasBegun }) => !hasBegun)?.range.partitionId ?? 0;
+  return new KommanderError(
+    `this node cannot confirm the present state of partition ${partitionId}; continue later, or on another node`,
+    { code: 'READ_TIMEOUT', details: { partitionId } },
+  );
+}
+
+function newSweep(interests: Set<Interest>): Sweep {
+  return { interests, quietUntilMs: 0, timer: undefined };
+}
