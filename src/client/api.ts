@@ -2,6 +2,7 @@
 
 import type { ScheduleStatus } from '../recipes/schedules/schedule.ts';
 import type { SharedRecipes } from '../recipes/shared.ts';
+import type { AnyService, RemoteService } from './services/api.ts';
 
 export interface ClientOptions {
   /**
@@ -266,6 +267,13 @@ export interface ServerStatus {
 
 /** Every call tries the servers until its time-out, and fails with a `KommanderError`. */
 export interface Client extends SharedRecipes {
+  /**
+   * The [public commands and queries](docs/build/client.md) of a service, as methods. Nothing is
+   * sent before a call, so a wrong name fails only then, with ROUTE_NOT_FOUND.
+   *
+   * @param name in the option `machines` of the nodes
+   */
+  service<Service extends AnyService>(name: string): RemoteService<Service>;
   /** Sorted by name. The token must be allowed to read all names that begin with `prefix`. */
   listSchedules(options?: CallOptions & { readonly prefix?: string }): Promise<ScheduleStatus[]>;
   /** @returns undefined if there is no such key */

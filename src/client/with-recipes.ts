@@ -1,14 +1,15 @@
-// `kommander/client`: the keys, locks, elections, sequences, queues and schedules of
-// `kommander serve`, for programs that run no node. It needs only what browsers, edge runtimes and
-// Node.js have in common.
+// `kommander/client`: services, keys, locks, elections, sequences, queues and schedules, for
+// programs that run no node. It needs only what browsers, edge runtimes and Node.js have in common.
 
 import type { Client, ClientOptions } from './api.ts';
 import { clientParts } from './client.ts';
 import { recipesOf } from './recipes.ts';
+import { servicesOf } from './services/proxy.ts';
 
 export type * from '../recipes/shared-types.ts';
 export type * from './api.ts';
 export { type ErrorCode, isKommanderError, KommanderError } from './index.ts';
+export type { RemoteService } from './services/api.ts';
 
 /**
  * A client of the cluster at `urls`. Keep it: it learns where the leaders are.
@@ -24,5 +25,5 @@ export function createClient(options: ClientOptions): Client {
       await keys.close();
     }
   }
-  return { ...recipes, ...keys, close };
+  return { ...recipes, ...keys, ...servicesOf(state), close };
 }

@@ -20,6 +20,8 @@ export type Keys =
 
 export interface Caller {
   readonly access: Access;
+  /** Who the token says that the caller is. */
+  readonly id?: string | undefined;
   /**
    * Returns if the caller may read, or write, all of these keys. Call it before any effect. An
    * answer that lasts long checks again with `(await context.authorize()).check(…)`.
@@ -27,6 +29,11 @@ export interface Caller {
    * @throws PERMISSION_DENIED
    */
   check(action: keyof Prefixes, keys: Keys): void;
+  /**
+   * As `check`, for a key of a service.
+   * @param key undefined for all keys
+   */
+  checkService(action: keyof Prefixes, service: string, key: string | undefined): void;
   /** Returns if the caller may write some keys. @throws PERMISSION_DENIED */
   checkWriter(): void;
   /**
@@ -41,6 +48,7 @@ export interface Caller {
 export const fullCaller: Caller = {
   access: 'full',
   check() {},
+  checkService() {},
   checkWriter() {},
   scoped: (id) => id,
 };
@@ -51,7 +59,7 @@ export function limitedCaller(
   refusal: (problem: string) => KommanderError,
 ): Caller {
   const prefixes = access === 'read-only' ? { read: [], write: [] } : access;
-  return {
+  const caller: Caller = {
     access,
     check(action, keys) {
       const granted = prefixes[action];
@@ -61,6 +69,7 @@ export function limitedCaller(
         `the token may not ${action} ${keysText(keys)}: it may ${action} ${granted.length > 0 ? only : 'no keys'}`,
       );
     },
+    checkService: (action, _, key) => caller.check(action, key === undefined ? {} : { key }),
     checkWriter() {
       if (prefixes.write.length === 0) throw refusal('the token may write no keys');
     },
@@ -73,6 +82,7 @@ export function limitedCaller(
       return prefix === '' ? id : digestOf([prefix, id]);
     },
   };
+  return caller;
 }
 
 function digestOf(parts: readonly unknown[]): string {

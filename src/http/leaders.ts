@@ -59,15 +59,15 @@ export class Leaders {
       : { 'kommander-node': nodeId, 'kommander-leader': leader, 'kommander-range': range };
   }
 
+  /** The hint for one partition, if it exists and has a leader. */
+  hintOf(partitionId: PartitionId): LeaderHint | undefined {
+    const range = this.ranges().get(partitionId);
+    const leader = range && this.#node.leaderOf(partitionId);
+    return leader ? { leader, range: range.range, rangeVersion: range.rangeVersion } : undefined;
+  }
+
   /** The hints for the partitions of a batch, as far as those partitions still exist. */
   hintsOf(partitionIds: readonly PartitionId[]): LeaderHint[] {
-    const hints: LeaderHint[] = [];
-    for (const partitionId of partitionIds) {
-      const range = this.ranges().get(partitionId);
-      const leader = range && this.#node.leaderOf(partitionId);
-      if (range && leader)
-        hints.push({ leader, range: range.range, rangeVersion: range.rangeVersion });
-    }
-    return hints;
+    return partitionIds.flatMap((partitionId) => this.hintOf(partitionId) ?? []);
   }
 }

@@ -22,6 +22,19 @@ export interface JournalBounds {
   readonly bytesMax?: number;
 }
 
+/** What the hook `authorize` of a service decides on. */
+export interface PublicCall {
+  /** The id in the caller's token; undefined if it has none. */
+  readonly caller: string | undefined;
+  readonly kind: 'command' | 'query' | 'subscription';
+  /** Of the command or query; empty for a subscription. */
+  readonly name: string;
+  /** As the schema has given it. The hook must not change it. */
+  readonly input: unknown;
+  /** Undefined if the call has no key, and so may concern all. */
+  readonly key: string | undefined;
+}
+
 /** The argument of `defineMachine`. Its functions must be synchronous and deterministic. */
 export interface MachineDefinition<State, Command, Result, Queries = unknown, Earlier = never>
   extends SharedDefinition<State, Command, Result, Earlier> {
@@ -113,5 +126,7 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly commands?: Readonly<Record<string, Operation>>;
   readonly queries?: Readonly<Record<string, Operation>>;
   readonly events?: object;
+  readonly publicEvents?: readonly string[];
+  readonly authorize?: (call: PublicCall) => unknown;
   readonly journal?: JournalBounds;
 }

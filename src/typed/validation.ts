@@ -3,7 +3,7 @@
 import { invalidOption, type KommanderError } from '../base/errors.ts';
 import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
-import { isSchema } from './commands/schema.ts';
+import { schemasByName } from './commands/operations.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
 import type { AnyDefinition, JournalBounds } from './definition.ts';
 import { isKey } from './service/formats.ts';
@@ -28,10 +28,12 @@ const definitionTable: OptionTable<AnyDefinition> = {
   apply: aFunction,
   commands: functions,
   queries: functions,
-  events: {
-    expected: 'an object of Standard Schemas',
-    accepts: (given) => isObject(given) && Object.values(given).every(isSchema),
+  events: schemasByName,
+  publicEvents: {
+    expected: 'a list of names of events',
+    accepts: (given) => Array.isArray(given) && given.every(isKey),
   },
+  authorize: { expected: 'a function', accepts: (given) => typeof given === 'function' },
   journal: { expected: 'an object', accepts: isBounds },
   version: { min: 1, max: 1_000_000 },
   previous: {
@@ -91,9 +93,11 @@ function checkKind(definition: AnyDefinition): void {
   // Nodes that still run the definition without `commands` would pass over their entries.
   if (apply !== undefined && commands !== undefined && version === 1)
     throw mistake('commands', 'can join apply only in a new version: give version and previous');
-  if (events !== undefined && commands === undefined) throw mistake('events', 'needs commands');
-  if (definition.journal !== undefined && commands === undefined)
-    throw mistake('journal', 'needs commands');
+  for (const name of ['events', 'journal', 'publicEvents', 'authorize'] as const)
+    if (definition[name] !== undefined && commands === undefined)
+      throw mistake(name, 'needs commands');
+  const unknown = events && definition.publicEvents?.find((name) => !Object.hasOwn(events, name));
+  if (unknown !== undefined) throw mistake('publicEvents', `has "${unknown}", which events lacks`);
   const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
   if (apply === undefined && lone !== undefined)
     throw mistake(lone, 'concerns apply, which this machine lacks; see the options of command()');
@@ -131,6 +135,9 @@ function checkVersion(definition: AnyDefinition): void {
     throw mistake('resultCodec', 'must be that of previous');
   if (apply !== undefined && previous.apply !== undefined && definition.codec !== previous.codec)
     throw mistake('codec', 'must be that of previous');
+  // The commands that a version takes over stay public.
+  if (previous.authorize !== undefined && definition.authorize === undefined)
+    throw mistake('authorize', 'is missing: previous has it, so repeat it, or give () => true');
   if (canSplit(previous) && !canSplit(definition))
     throw mistake(
       previous.keyed === true ? 'keyed' : 'split',

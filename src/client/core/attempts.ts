@@ -42,6 +42,8 @@ export interface Request<Result> {
   readonly isUnknown?: ((error: KommanderError) => boolean) | undefined;
   /** The leader of this key is asked first. */
   readonly key?: string | undefined;
+  /** Instead of `key`, for a call of a service: the node that is asked first. */
+  readonly leader?: () => string | undefined;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
   readonly take?: ((reply: Reply, server: Server) => Promise<Result | undefined>) | undefined;
   /** The same as `path` and `take`, for a request that can be a part of a batch. */
@@ -71,6 +73,8 @@ export class Attempt {
    * fails without effect.
    */
   isUnsafe = false;
+  /** The node has run the operation, whose outcome was too large for the answer to a batch. */
+  hasRun = false;
   /** The attempt's request is large, or the body of its answer is being read. */
   isTransferring: boolean;
   /** The age from which the next server is asked too; undefined while a server may hold it. */
@@ -101,7 +105,10 @@ export function makeAttempt<Result>(
   attempt.hangUp = joinBatch(caller, server, part, (joined) => {
     if (joined === undefined || joined instanceof KommanderError)
       void outcomeAlone(call, attempt, joined).then(onOutcome);
-    else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
+    else if ('tooLarge' in joined) {
+      attempt.hasRun = true;
+      void outcomeAlone(call, attempt, undefined).then(onOutcome);
+    } else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
   });
 }
 
@@ -166,7 +173,10 @@ async function exchange<Result>(
   try {
     const reply = await sending.reply;
     attempt.isTransferring = true;
-    if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
+    if (
+      (key ?? request.leader) !== undefined &&
+      (reply.ok || reply.headers.get('kommander-node') !== null)
+    )
       noteHeaders(caller.servers, server, reply.headers);
     if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
@@ -191,7 +201,8 @@ function isUnknownOperation(outcome: unknown): boolean {
 
 /** Every release refuses the parameters that it does not know. Their values were checked here. */
 function isOfEarlierRelease({ code, details: { argument, path } }: KommanderError): boolean {
-  if (code === 'ROUTE_NOT_FOUND') return /^\/v1\/(?:watch|recipes|leases)/.test(String(path));
+  if (code === 'ROUTE_NOT_FOUND')
+    return /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
   const newer: readonly unknown[] = [
     'idempotency-age-ms',
     'consistency',

@@ -15,6 +15,7 @@ import {
   timePassed,
 } from '../protocol/answers.ts';
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
+import type { CommandGroup } from '../protocol/services.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import { type Sending, send } from './sending.ts';
 import { noteLeader, noteRange, type Server, type Servers } from './servers.ts';
@@ -117,16 +118,17 @@ function whenGateOpens(server: Server, step: () => void): void {
 
 function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
   const writes = operation.op === 'group' ? operation.writes : [operation];
+  const count = operation.op === 'commands' ? operation.calls.length : writes.length;
   let bytes = 1_024;
   for (const each of writes) bytes += bytesMostOf(each);
   const open = batcher.gathering?.get(server);
   if (
     open !== undefined &&
     open.credentials.authorization === credentials.authorization &&
-    open.count + writes.length <= batchLimits.operationsMax &&
+    open.count + count <= batchLimits.operationsMax &&
     open.bytes + bytes <= batchLimits.bytesMax
   ) {
-    open.count += writes.length;
+    open.count += count;
     open.bytes += bytes;
     return open;
   }
@@ -134,7 +136,7 @@ function batchFor(batcher: Batcher, server: Server, { operation, credentials }: 
     server,
     credentials,
     members: [],
-    count: writes.length,
+    count,
     bytes,
     sending: undefined,
   };
@@ -146,8 +148,16 @@ function batchFor(batcher: Batcher, server: Server, { operation, credentials }: 
 /** JSON takes up to six bytes for a character of a text, and UTF-8 three for one of JSON. */
 function bytesMostOf(operation: Exclude<Part, { op: 'group' }>): number {
   if (operation.op === 'recipe') return 3 * JSON.stringify(operation).length;
+  if (operation.op === 'service') return 1_024 + callBytesMostOf([operation.name, operation.input]);
+  if (operation.op === 'commands')
+    return operation.calls.reduce((sum, call) => sum + callBytesMostOf(call), 0);
   const { key, value = '', valueBase64 = '' } = operation;
   return 128 + 6 * (key.length + value.length) + valueBase64.length;
+}
+
+/** An input is JSON already, so none of its characters needs more than three bytes. */
+function callBytesMostOf([name, input]: CommandGroup['calls'][number]): number {
+  return 16 + 6 * name.length + 3 * input.length;
 }
 
 /** Never rejects. */
@@ -168,9 +178,11 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   // Queries that the node holds have no early answer to wait for.
   if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
   const cancelGate = alarm(gateMs, undefined, openGate);
+  // Earlier releases take batches only at the path of the keys.
+  const isOfKeys = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
   batch.sending = send(batcher.fetch, server, {
     method: 'POST',
-    path: '/v1/kv',
+    path: isOfKeys ? '/v1/kv' : '/v1/batch',
     headers: { 'content-type': 'application/json', ...credentials },
     body: JSON.stringify(members.map(({ operation }) => operation)),
     onPiece: byLine((line) => {
@@ -186,7 +198,8 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     const error = errorIn(server.url, reply.status, await reply.text());
     const isOfToken = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
     if (isOfToken || !refusals.has(reply.status)) return error;
-    server.batchRefusalAgeMs = stopwatch();
+    if (isOfKeys && error.code === 'ROUTE_NOT_FOUND') server.isKeyless = true;
+    else server.batchRefusalAgeMs = stopwatch();
     return undefined;
   } catch (error) {
     return noAnswer(server.url, error);
@@ -224,7 +237,7 @@ function takeLine({ servers }: Batcher, { server, members }: Batch, line: string
     if (member === undefined) continue;
     if ('error' in outcome)
       settle(member, errorOf({ ...outcome.error }) ?? strangeAnswer(server.url, 200));
-    else settle(member, 'tooLarge' in outcome ? undefined : (outcome as object as Fields));
+    else settle(member, outcome as object as Fields);
   }
 }
 

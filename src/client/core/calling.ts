@@ -11,7 +11,7 @@ import { aborted, isVerdict } from '../protocol/answers.ts';
 import { checkedToken } from './arguments.ts';
 import { Attempt, type Attempts, type Caller, makeAttempt, type Request } from './attempts.ts';
 import { alarm, jittered, stopwatch } from './runtime.ts';
-import { noteFailure, ranked, type Server } from './servers.ts';
+import { noteFailure, ranked, rankedFor, type Server } from './servers.ts';
 
 /** The state of a call. It is a class, so that V8 allocates it in the young generation. */
 class Call<Result> implements Attempts<Result> {
@@ -132,7 +132,9 @@ function goOn<Result>(call: Call<Result>): number {
   const { open, caller, request } = call;
   call.awaited = undefined;
   if (call.servers === none) {
-    call.servers = ranked(caller.servers, request.key);
+    call.servers = request.leader
+      ? rankedFor(caller.servers, request.leader())
+      : ranked(caller.servers, request.key);
     call.askedCount = 0;
     call.hasTransientError = false;
   }
@@ -181,7 +183,10 @@ function isRunning(attempt: Attempt): boolean {
 }
 
 function begin<Result>(call: Call<Result>, server: Server): Attempt {
-  const attempt = new Attempt(server, (call.request.body?.length ?? 0) > smallBodyLengthMax);
+  const { request } = call;
+  // What fits into a batch is small, and may never need its body.
+  const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
+  const attempt = new Attempt(server, isLarge);
   call.open = call.open.concat(attempt);
   makeAttempt(call, attempt, (outcome) => {
     const isLate = call.resolve === undefined;
@@ -225,7 +230,7 @@ function takeOutcome<Result>(
     call.final = outcome;
     return;
   }
-  const mayHaveWritten = call.isWrite && outcome.mayHaveCommitted;
+  const mayHaveWritten = call.isWrite && (outcome.mayHaveCommitted || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.
@@ -236,8 +241,12 @@ function takeOutcome<Result>(
   if (isOfServer) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
   call.hasTransientError ||= isTransient(outcome);
+  // During a deployment, another node may have the service or command that this one lacks.
+  const isLacking =
+    outcome.code === 'UPGRADE_NEEDED' ||
+    (outcome.code === 'ROUTE_NOT_FOUND' && call.request.leader !== undefined);
   call.isRefused =
-    (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') ||
+    (!isOfServer && !isLacking) ||
     (attempt.isUnsafe && mayHaveWritten) ||
     (call.request.path === undefined && call.open.length === 0);
   // What a node has said explains more than the silence of another.

@@ -40,7 +40,7 @@ export function writeInGroup(writer: Writer, write: Write, limits: Limits): Prom
   });
 }
 
-type Limits = CallOptions & { readonly timeoutMs: number };
+export type Limits = CallOptions & { readonly timeoutMs: number };
 
 class Member {
   readonly write: Write;
@@ -61,13 +61,31 @@ class Member {
   }
 }
 
-interface Group {
-  readonly range: KnownRange;
+/** Calls that are to be sent as one. */
+export interface Gathered<Member> {
   /** Those of the first write. The others have the same signal and token. */
   readonly limits: Limits;
   readonly token: string | undefined;
   readonly members: Member[];
   chars: number;
+}
+
+interface Group extends Gathered<Member> {
+  readonly range: KnownRange;
+}
+
+/** Whether a further call is like those of a group, and fits into it. */
+export function hasRoom(
+  open: Gathered<unknown>,
+  { token, limits, chars }: Omit<Gathered<unknown>, 'members'>,
+): boolean {
+  return (
+    open.token === token &&
+    open.limits.signal === limits.signal &&
+    Math.abs(open.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
+    open.members.length < batchLimits.operationsMax &&
+    open.chars + chars <= groupCharsMax
+  );
 }
 
 /** The groups that still take writes. A range belongs to one client. */
@@ -80,15 +98,7 @@ function groupFor(
 ): Group {
   const token = writer.token && checkedToken(writer.token);
   const open = openGroups.get(range);
-  if (
-    open !== undefined &&
-    open.token === token &&
-    open.limits.signal === limits.signal &&
-    Math.abs(open.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
-    open.members.length < batchLimits.operationsMax &&
-    open.chars + chars <= groupCharsMax
-  )
-    return open;
+  if (open !== undefined && hasRoom(open, { token, limits, chars })) return open;
   const group: Group = { range, limits, token, members: [], chars: 0 };
   openGroups.set(range, group);
   const server = must(ranked(writer.servers, key)[0], 'a client has a server');

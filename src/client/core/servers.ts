@@ -14,7 +14,7 @@ export const avoidedMsMax = 60_000;
  * are forwarded.
  */
 const slotCount = 16_384;
-const rangePattern = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
+export const rangePattern: RegExp = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
 
 export interface Server {
   readonly url: string;
@@ -23,6 +23,8 @@ export interface Server {
   heardCount: number;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
+  /** The server has no keys, and so lacks the older path of batches. */
+  isKeyless?: true;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
   /** What is to be called before the next batch is sent. */
@@ -79,6 +81,11 @@ export function ranked(servers: Servers, key: string | undefined): readonly Serv
     key === recipesKey
       ? servers.recipesLeader
       : key && servers.leaders[slotOf(hashOfKey(key, servers.keyRouting))];
+  return rankedFor(servers, leader);
+}
+
+/** @param leader undefined: any node will do */
+export function rankedFor(servers: Servers, leader: string | undefined): readonly Server[] {
   const rankOf = (server: Server): number => {
     if (isAvoided(server)) return server.wasSilent ? 4 : 3;
     if (leader === undefined || server.nodeId === leader) return 0;

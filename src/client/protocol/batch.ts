@@ -4,6 +4,12 @@
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Expiry, GetOptions, Version, Written } from '../api.ts';
 import type { LifetimeFields } from './lifetimes.ts';
+import type {
+  CommandGroup,
+  CommandGroupOutcome,
+  ServiceOperation,
+  ServiceOutcome,
+} from './services.ts';
 
 export const batchLimits = {
   operationsMax: 256,
@@ -59,7 +65,7 @@ export interface RecipeOutcome {
 }
 
 /** Whatever can be a part of a batch. */
-export type Part = Operation | Group | RecipeOperation;
+export type Part = Operation | Group | RecipeOperation | ServiceOperation | CommandGroup;
 
 /** `timestamp` is that of the last write, and each write before it has one less. */
 export interface GroupOutcome extends Omit<Written, 'index'> {
@@ -73,6 +79,8 @@ export type Outcome = { readonly at: number } & (
   | (Version & ValueFields & Expiry)
   | GroupOutcome
   | RecipeOutcome
+  | ServiceOutcome
+  | CommandGroupOutcome
   | { readonly moved: true }
   | { readonly tooLarge: true }
   | { readonly error: HttpErrorBody }

@@ -1,14 +1,20 @@
 // The commands and queries of a service as the application writes them, and what they are given.
 
 import { invalidOption } from '../../base/errors.ts';
+import type { Refusal } from '../../base/operation-types.ts';
 import { aFlag, type OptionTable, settingsOf, type TestRule } from '../../base/option-table.ts';
+import { isObject } from '../../base/plain-object.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { isSchema, type Schema } from './schema.ts';
 import { aSynchronousFunction, isSynchronous } from './synchronous.ts';
 import { errorClassOf } from './thrown.ts';
 
+export type { Refusal };
+
 /** The events of a service: for each name, a schema that gives the type of the data. */
-export type EventSchemas = Readonly<Record<string, Schema<never, unknown> | Schema>>;
+export type EventSchemas = Readonly<Record<string, AnySchema>>;
+
+type AnySchema = Schema<never, unknown> | Schema;
 
 /** The data of each event. A service without `events` may emit anything. */
 export type EventData<Events> = unknown extends Events
@@ -18,13 +24,6 @@ export type EventData<Events> = unknown extends Events
         ? Data
         : never;
     };
-
-declare const refusalBrand: unique symbol;
-
-/** For the compiler only: a command that returns `context.refuse(…)` has this refusal. */
-export interface Refusal<Code extends string = string, Details = unknown> {
-  readonly [refusalBrand]: { readonly code: Code; readonly details: Details };
-}
 
 export interface QueryContext {
   /** Milliseconds since 1970: the time of the asking node, or of the log if that is later. */
@@ -78,11 +77,17 @@ interface InputOptions<Given, Input> {
   readonly input?: Schema<Given, Input>;
   /** The key whose partition gets the call. */
   readonly key?: (input: Input) => string;
+  /** Whether callers of the [HTTP port](docs/build/client.md) may use it. Default: false. */
+  readonly public?: boolean;
+  /** Describes the JSON of the result in the OpenAPI document. It is not run. */
+  readonly result?: AnySchema;
 }
 
 export interface CommandOptions<Given = unknown, Input = Given> extends InputOptions<Given, Input> {
   /** The command adds no data, and so may be written while memory is full. */
   readonly frees?: boolean;
+  /** Describes the details of each refusal, by its code, likewise. */
+  readonly refusals?: Readonly<Record<string, AnySchema>>;
 }
 
 export interface QueryOptions<Given = unknown, Input = Given, Part = unknown, Answer = Part>
@@ -92,14 +97,14 @@ export interface QueryOptions<Given = unknown, Input = Given, Part = unknown, An
 }
 
 /** A function with its options. The compiler infers `State` and `Events` from the definition. */
-export interface Command<State, Events, Given, Input, Outcome> {
+export interface Command<State, Events, Given, Input, Outcome, IsPublic = boolean> {
   (state: State, input: Input, context: CommandContext<Events>): Outcome;
-  readonly options: CommandOptions<Given, Input>;
+  readonly options: CommandOptions<Given, Input> & { readonly public?: IsPublic };
 }
 
-export interface Query<State, Given, Input, Part, Answer> {
+export interface Query<State, Given, Input, Part, Answer, IsPublic = boolean> {
   (state: State, input: Input, context: QueryContext): Part;
-  readonly options: QueryOptions<Given, Input, Part, Answer>;
+  readonly options: QueryOptions<Given, Input, Part, Answer> & { readonly public?: IsPublic };
 }
 
 /** A command or query of any type. A plain function has no options. */
@@ -114,8 +119,16 @@ export type Operation = ((state: unknown, input: unknown, context: never) => unk
 type Own<Type> = [Type][Type extends unknown ? 0 : never];
 
 const aSchema: TestRule = { expected: 'a Standard Schema', accepts: isSchema };
-const inputTable = { input: aSchema, key: aSynchronousFunction };
-const commandTable: OptionTable<CommandOptions> = { ...inputTable, frees: aFlag };
+export const schemasByName: TestRule = {
+  expected: 'an object of Standard Schemas',
+  accepts: (given) => isObject(given) && Object.values(given).every(isSchema),
+};
+const inputTable = { input: aSchema, key: aSynchronousFunction, public: aFlag, result: aSchema };
+const commandTable: OptionTable<CommandOptions> = {
+  ...inputTable,
+  frees: aFlag,
+  refusals: schemasByName,
+};
 const queryTable: OptionTable<QueryOptions> = { ...inputTable, combine: aSynchronousFunction };
 
 /**
@@ -124,19 +137,33 @@ const queryTable: OptionTable<QueryOptions> = { ...inputTable, combine: aSynchro
  *
  * @throws INVALID_OPTION
  */
-export function command<State, Events, Outcome, Input = void, Given = Input>(
-  options: CommandOptions<Given, Input>,
+export function command<
+  State,
+  Events,
+  Outcome,
+  Input = void,
+  Given = Input,
+  IsPublic extends boolean = false,
+>(
+  options: CommandOptions<Given, Input> & { readonly public?: IsPublic },
   run: (state: State, input: Input, context: CommandContext<Events>) => Outcome,
-): Command<State, Events, Own<Given>, Own<Input>, Own<Outcome>> {
+): Command<State, Events, Own<Given>, Own<Input>, Own<Outcome>, Own<IsPublic>> {
   settingsOf(commandTable, { ...options }, { owner: 'a command' });
   return withOptions(run, options);
 }
 
 /** Defines a query. `read` must not change the state. @throws INVALID_OPTION */
-export function query<State, Part, Input = void, Given = Input, Answer = Part>(
-  options: QueryOptions<Given, Input, Part, Answer>,
+export function query<
+  State,
+  Part,
+  Input = void,
+  Given = Input,
+  Answer = Part,
+  IsPublic extends boolean = false,
+>(
+  options: QueryOptions<Given, Input, Part, Answer> & { readonly public?: IsPublic },
   read: (state: State, input: Input, context: QueryContext) => Part,
-): Query<State, Own<Given>, Own<Input>, Own<Part>, Own<Answer>> {
+): Query<State, Own<Given>, Own<Input>, Own<Part>, Own<Answer>, Own<IsPublic>> {
   const { key, combine } = settingsOf(queryTable, { ...options }, { owner: 'a query' });
   if (key !== undefined && combine !== undefined)
     throw invalidOption('combine', 'of a query cannot be given together with key');

@@ -2,23 +2,12 @@
 // as zod, valibot and ArkType. Schemas run on the caller's node only, so they need not be
 // deterministic.
 
+import type { Schema, Verdict } from '../../base/operation-types.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { issuesText } from './verdict.ts';
 
-type Verdict<Output> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string }[] };
-
-/** A schema that turns a `Given` into an `Output`. */
-export interface Schema<Given = unknown, Output = Given> {
-  readonly '~standard': {
-    readonly version: 1;
-    readonly vendor: string;
-    readonly validate: (value: unknown) => Verdict<Output> | Promise<Verdict<Output>>;
-    readonly types?: { readonly input: Given; readonly output: Output } | undefined;
-  };
-}
+export type { Schema };
 
 const anything: Schema = {
   '~standard': { version: 1, vendor: 'kommander', validate: (value) => ({ value }) },

@@ -1,16 +1,18 @@
 // The types of a service, which is a typed machine with commands by name, and what the compiler
 // infers from its definition.
 
+import type { AnswerOf, GivenOf, RefusalOf, ResultOf } from '../../base/operation-types.ts';
 import type { ProposalInput, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type {
   CommandContext,
+  EventData,
   EventSchemas,
   QueryContext,
-  Refusal,
 } from '../commands/operations.ts';
-import type { Schema } from '../commands/schema.ts';
-import type { CommandEntry, JournalBounds, SharedDefinition } from '../definition.ts';
+import type { CommandEntry, JournalBounds, PublicCall, SharedDefinition } from '../definition.ts';
+
+export type { AnswerOf, GivenOf, RefusalOf, ResultOf };
 
 export type ServiceCommands<State, Events> = Readonly<
   Record<string, (state: State, input: never, context: CommandContext<Events>) => unknown>
@@ -38,6 +40,13 @@ export interface ServiceDefinition<
   readonly events?: Events & EventSchemas;
   /** How long subscribers can read events and refusals. */
   readonly journal?: JournalBounds;
+  /** The events to which callers of the HTTP port may subscribe. Default: none. */
+  readonly publicEvents?: readonly (keyof EventData<NoInfer<Events>> & string)[];
+  /**
+   * Decides on each call through the HTTP port, after its token has allowed it. Only `true` lets
+   * the call pass. It runs on the node that was asked, and may be asynchronous.
+   */
+  readonly authorize?: (call: PublicCall) => boolean | PromiseLike<boolean>;
   /** Serves the callers of an earlier version that had no `commands`. */
   readonly apply?: (
     state: State,
@@ -46,35 +55,6 @@ export interface ServiceDefinition<
     context: CommandContext<NoInfer<Events>>,
   ) => Result;
 }
-
-/** What the caller of a command or query passes. */
-export type GivenOf<Operation> = Operation extends {
-  readonly options: { readonly input?: Schema<infer Given, unknown> };
-}
-  ? Given
-  : Operation extends (state: never, ...rest: infer Rest) => unknown
-    ? Rest extends readonly []
-      ? void
-      : Rest[0]
-    : never;
-
-type OutcomeOf<Operation> = Operation extends (...given: never) => infer Outcome ? Outcome : never;
-
-/** What a command gives unless it is refused. */
-export type ResultOf<Command> = Exclude<OutcomeOf<Command>, Refusal>;
-
-/** The refusals of a command, as `{ refusal, details }`. */
-export type RefusalOf<Command> = Described<Extract<OutcomeOf<Command>, Refusal>>;
-type Described<Each> =
-  Each extends Refusal<infer Code, infer Details>
-    ? { readonly refusal: Code; readonly details: Details }
-    : never;
-
-export type AnswerOf<Query> = Query extends {
-  readonly options: { readonly combine?: (parts: never, input: never) => infer Answer };
-}
-  ? Answer
-  : OutcomeOf<Query>;
 
 /** A command with its input, as `encode`, the typed handles and the tools for tests take it. */
 export type CallOf<Commands> = {

@@ -2,6 +2,7 @@
 // command into a rejection. During a deployment, a call has the input of each version that its
 // partition may be in.
 
+import { must } from '../../../base/assert.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
@@ -50,10 +51,15 @@ export interface Method {
   readonly operation: Operation;
   /** From this version on, the input of the newest version fits. */
   readonly sameSince: number;
+  /** Makes the caller's result of a command's outcome, which may be a `Failure`. */
+  readonly finish: (commit: CommitResult) => unknown;
+  /** Checks a command again whose schema has drawn another key than at first. */
+  readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
 
 const accesses = new WeakMap<Owner, WeakMap<object, ServiceAccess>>();
 const handles = new WeakMap<ServiceAccess, object>();
+const handleAccesses = new WeakMap<object, ServiceAccess>();
 
 /** @throws INVALID_ARGUMENT */
 export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
@@ -84,20 +90,29 @@ export function serviceHandle(owner: Owner, machine: unknown, liveOf: LiveOf): o
   const access = accessTo(owner, machine);
   const handle = handles.get(access) ?? newHandle(access, liveOf);
   handles.set(access, handle);
+  handleAccesses.set(handle, access);
   return handle;
 }
 
+/** What is behind a result of `node.service`. */
+export function accessOf(handle: object): ServiceAccess {
+  return must(handleAccesses.get(handle), 'the handle is one of a node');
+}
+
+export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[] {
+  return Array.from(access.versions.newest[kind], ([name, operation]) => {
+    const since = sameSince(access.versions, kind, name);
+    return { access, kind, name, operation, sameSince: since, finish: resultIn };
+  });
+}
+
 function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
-  const methodsOf = (kind: Method['kind']): Method[] =>
-    Array.from(access.versions.newest[kind], ([name, operation]) => {
-      return { access, kind, name, operation, sameSince: sameSince(access.versions, kind, name) };
-    });
-  const commands = methodsOf('commands').map((method) => {
+  const commands = methodsOf(access, 'commands').map((method) => {
     const call = (given: unknown, options?: CallOptions) => write(method, given, options);
     const attempt: typeof call = (given, options) => attempted(call(given, options));
     return [method.name, Object.assign(call, { attempt })];
   });
-  const queries = methodsOf('queries').map((method) => [
+  const queries = methodsOf(access, 'queries').map((method) => [
     method.name,
     Object.assign((given: unknown, options?: ReadOptions) => read(method, given, options), {
       live: liveOf(method),
@@ -145,7 +160,7 @@ function withRetry(options: CallOptions): CallOptions {
 }
 
 /** @throws INVALID_ARGUMENT */
-function writeParsed(
+export function writeParsed(
   method: Method,
   given: unknown,
   input: unknown,
@@ -154,7 +169,7 @@ function writeParsed(
   const { keys } = method.access;
   const key = valid(keyOf, method.operation, input);
   if (!keys.isPlaced())
-    return keys.oncePlaced(withRetry(options), (rest) => write(method, given, rest));
+    return keys.oncePlaced(withRetry(options), (rest) => writeParsed(method, given, input, rest));
   const pending = { route: routeOf(method, key), key, given, input, options };
   const { idempotencyKey } = options;
   return typeof idempotencyKey !== 'string' || isGivenKey(method.operation, given, key)
@@ -178,6 +193,7 @@ async function writeDrawn(
   };
   for (let round = 1; ; round++) {
     const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
+    if (draw.key !== first.key) await method.checkDraw?.(draw);
     const route = access.keys.route(draw.key);
     try {
       return await writeRouted(method, { ...draw, route, given, options: time.rest() });
@@ -201,7 +217,7 @@ function writeRouted(method: Method, pending: Pending<CallOptions>): Promise<unk
 
 /** @throws INVALID_ARGUMENT */
 function send(
-  { access: { firstCalls } }: Method,
+  { access: { firstCalls }, finish }: Method,
   pending: Pending<CallOptions>,
   call: Call,
   options: CallOptions,
@@ -209,10 +225,10 @@ function send(
   const data = valid(encodeCall, call);
   const all = options === noOptions ? retried : writeOptionsOf(pending, call, options);
   const { route } = pending;
-  if (!firstCalls.isHeld(route)) return route.replicate(callType, data, all).then(resultIn);
+  if (!firstCalls.isHeld(route)) return route.replicate(callType, data, all).then(finish);
   return firstCalls
     .afterWait(route, call.name, all, (rest) => route.replicate(callType, data, rest))
-    .then(resultIn);
+    .then(finish);
 }
 
 function writeOptionsOf(
@@ -318,7 +334,10 @@ export async function ask(
 }
 
 /** @throws INVALID_ARGUMENT */
-function routeOf({ access: { keys, versions }, name, operation }: Method, key: string): Route {
+export function routeOf(
+  { access: { keys, versions }, name, operation }: Method,
+  key: string,
+): Route {
   const isPartial =
     operation.options?.key === undefined &&
     keys.ranges().length > 1 &&
@@ -331,7 +350,7 @@ function routeOf({ access: { keys, versions }, name, operation }: Method, key: s
 }
 
 /** Whether the input of the newest version fits every version that the partition may be in. */
-function isSettled(
+export function isSettled(
   { access: { versions, reached }, sameSince }: Method,
   route: Route,
   { idempotencyKey }: CallOptions = {},
@@ -341,7 +360,7 @@ function isSettled(
   return (reached.get(route.partitionId) ?? 0) >= sameSince;
 }
 
-function sameCall({ access, name, sameSince }: Method, key: string, input: unknown): Call {
+export function sameCall({ access, name, sameSince }: Method, key: string, input: unknown): Call {
   const lastVersion = access.versions.newest.number;
   return { name, key, firstVersion: sameSince, lastVersion, inputs: [input] };
 }
@@ -362,7 +381,7 @@ interface Pending<Options> {
  * @returns the call, and the options with what is left of the timeout
  * @throws MACHINE_VERSION
  */
-async function mixedCall<Options extends CallOptions>(
+export async function mixedCall<Options extends CallOptions>(
   method: Method,
   pending: Pending<Options>,
 ): Promise<readonly [Call, Options]> {

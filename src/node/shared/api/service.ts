@@ -1,23 +1,15 @@
 // The public types of a service's handle, which has one method for each command and query.
 
-import type { AnswerOf, GivenOf, RefusalOf, ResultOf } from '../../../typed/service/service.ts';
+import type { AnswerOf, Arguments, Attempt, ResultOf } from '../../../base/operation-types.ts';
 import type { ReadOptions, WriteOptions } from './calls.ts';
+
+export type { Attempt };
 
 /** `retry` is on by default. */
 export type CallOptions = Pick<
   WriteOptions,
   'timeoutMs' | 'signal' | 'retry' | 'idempotencyKey' | 'sequence'
 >;
-
-/** The result of a command, or one of its refusals. */
-export type Attempt<Command> =
-  | { readonly refusal: undefined; readonly result: ResultOf<Command> }
-  | RefusalOf<Command>;
-
-type Arguments<Operation, Options> =
-  undefined extends GivenOf<Operation>
-    ? [input?: GivenOf<Operation>, options?: Options]
-    : [input: GivenOf<Operation>, options?: Options];
 
 export interface CommandMethod<Command> {
   /**

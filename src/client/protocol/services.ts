@@ -1,0 +1,58 @@
+// The calls of services as the client and a node exchange them: in a batch, or alone with
+// `POST /v1/services`. Inputs and results are texts of `values.ts`.
+
+import type { HttpErrorBody } from '../../base/http-errors.ts';
+import type { GetOptions } from '../api.ts';
+
+/** Bytes of the body of a call. */
+export const callBytesMax = 1_048_576;
+
+interface Once {
+  readonly idempotencyKey?: string | undefined;
+  readonly sequence?: number | undefined;
+  readonly ageMs?: number | undefined;
+}
+
+/** A client has only the types, so it gives a query an idempotency key until it knows better. */
+export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
+  readonly op: 'service';
+  readonly service: string;
+  readonly name: string;
+  readonly input: string;
+}
+
+/** Commands that take effect as one list, in one version of one range. */
+export interface CommandGroup extends Once {
+  readonly op: 'commands';
+  readonly service: string;
+  readonly fromHash: number;
+  readonly endHash: number;
+  readonly rangeVersion: number;
+  readonly calls: readonly (readonly [name: string, input: string])[];
+}
+
+/** The result of a command or query, or how the command has failed. It settles all attempts. */
+export type Verdict = string | (HttpErrorBody & { readonly cause?: string | undefined });
+
+export interface ServiceOutcome {
+  readonly result: Verdict;
+  readonly isQuery: boolean;
+  /**
+   * Where the call's input had its key, so that the client can guess the next: in a field, or, for
+   * an empty list, as the input itself.
+   */
+  readonly keyPath?: readonly [] | readonly [string] | undefined;
+  /** The fields of a `LeaderHint` for the partition. */
+  readonly hint?: object | undefined;
+}
+
+export interface CommandGroupOutcome extends Pick<ServiceOutcome, 'hint'> {
+  /** Null for a call that the group does not write, in any attempt. It is to be made alone. */
+  readonly result: readonly (Verdict | null)[];
+}
+
+/** The key at a `keyPath`; undefined if the input has none there. */
+export function keyAt(input: unknown, [field]: readonly string[]): string | undefined {
+  const key: unknown = field === undefined ? input : Reflect.get(Object(input), field);
+  return typeof key === 'string' || typeof key === 'number' ? String(key) : undefined;
+}

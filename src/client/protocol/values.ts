@@ -1,0 +1,108 @@
+// The inputs and results of services as text: JSON where that keeps the value, because it is
+// many times faster, and otherwise `d` and the text of devalue. Undefined is the empty text.
+
+import { parse, stringify } from 'devalue';
+import { builtInOf, kindOf } from '../../base/json-flaws.ts';
+
+export const inputLimits = {
+  /** The log takes JSON of up to 100 levels. */
+  depthMax: 64,
+  /** Digits of a bigint, which take more than linear time to read. */
+  digitsMax: 1_024,
+  /** How many times larger than its text an input may become by using parts repeatedly. */
+  growthMax: 32,
+} as const;
+
+/** Characters or bytes that count as one value. */
+const unitLength = 16;
+
+/** A copy, because devalue would send all of the buffer that a view is a part of. */
+const reducers = {
+  Bytes: (value: unknown) => isBytes(value) && new Uint8Array(value).buffer,
+};
+
+const revivers = {
+  Bytes: (buffer: unknown) =>
+    buffer instanceof ArrayBuffer ? new Uint8Array(buffer) : refuse('bytes that are none'),
+};
+
+const inputRevivers = {
+  ...revivers,
+  BigInt: (digits: unknown) =>
+    typeof digits === 'string' && digits.length <= inputLimits.digitsMax
+      ? BigInt(digits)
+      : refuse(`a bigint of more than ${inputLimits.digitsMax} digits`),
+};
+
+/** These would cost time out of proportion to their text. */
+const inputOperations = {
+  createSparseArray: () => refuse('a sparse array'),
+  fromRegExpInfo: () => refuse('a RegExp'),
+  fromViewInfo: () => refuse('a typed array other than Uint8Array'),
+};
+
+/** Throws for what is not data, such as a function or an instance of a class. */
+export function packValue(value: unknown): string {
+  if (value === undefined) return '';
+  return isKeptByJson(value, 0) ? JSON.stringify(value) : `d${stringify(value, reducers)}`;
+}
+
+/** For what a node has sent. Throws if the text is not a value. */
+export function unpackValue(text: string): unknown {
+  if (text === '') return undefined;
+  return text.startsWith('d') ? parse(text.slice(1), revivers) : JSON.parse(text);
+}
+
+/** For what a caller has sent. Throws unless it is data within `inputLimits`. */
+export function unpackInput(text: string): unknown {
+  const value: unknown = text.startsWith('d')
+    ? parse(text.slice(1), inputRevivers, { operations: inputOperations })
+    : unpackValue(text);
+  checkPart(value, 0, { room: 1 + inputLimits.growthMax * text.length });
+  return value;
+}
+
+/** Walks the value as a schema will: a part that is used twice counts twice. */
+function checkPart(value: unknown, depth: number, budget: { room: number }): void {
+  const length = typeof value === 'string' || isBytes(value) ? value.length : 0;
+  budget.room -= 1 + length / unitLength;
+  if (budget.room < 0) refuse('the same parts too many times');
+  if (typeof value !== 'object' || value === null) return;
+  if (depth === inputLimits.depthMax) refuse(`a cycle, or more than ${depth} levels`);
+  if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
+    for (const item of value) checkPart(item, depth + 1, budget);
+  } else if (isPlainObject(value) || Object.getPrototypeOf(value) === null) {
+    for (const name in value) {
+      // `Object.assign` would take it for the prototype of its target.
+      if (name === '__proto__') refuse('a property __proto__');
+      budget.room -= name.length / unitLength;
+      checkPart(value[name as keyof object], depth + 1, budget);
+    }
+  } else if (!(value instanceof Date || isBytes(value))) refuse(kindOf(value));
+}
+
+function isKeptByJson(value: unknown, depth: number): boolean {
+  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return true;
+  if (typeof value === 'number') return Number.isFinite(value) && !Object.is(value, -0);
+  if (typeof value !== 'object' || depth === inputLimits.depthMax) return false;
+  if (Array.isArray(value)) {
+    for (const item of value) if (!isKeptByJson(item, depth + 1)) return false;
+    return true;
+  }
+  if (!isPlainObject(value)) return false;
+  for (const name in value) if (!isKeptByJson(value[name as keyof object], depth + 1)) return false;
+  return true;
+}
+
+function isPlainObject(value: object): boolean {
+  return builtInOf(Object.getPrototypeOf(value)) === 'Object';
+}
+
+/** Also of another realm, such as Jest's. */
+function isBytes(value: unknown): value is Uint8Array {
+  return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === 'Uint8Array';
+}
+
+function refuse(what: string): never {
+  throw new TypeError(`it has ${what}`);
+}

@@ -1,0 +1,146 @@
+// One call of a service in a request or operation of its own, and what its answer means.
+
+import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import type { CallOptions } from '../api.ts';
+import type { Request } from '../core/attempts.ts';
+import { callServers } from '../core/calling.ts';
+import { inSession, type Writer } from '../core/sessions.ts';
+import { errorOf, type Fields, fieldsIn } from '../protocol/answers.ts';
+import { batchLimits } from '../protocol/batch.ts';
+import type { CommandGroup, ServiceOperation, ServiceOutcome } from '../protocol/services.ts';
+import { unpackValue } from '../protocol/values.ts';
+import type { ServiceRoutes } from './routes.ts';
+
+/** One service of one client. */
+export interface Remote {
+  readonly writer: Writer;
+  readonly service: string;
+  readonly routes: ServiceRoutes;
+}
+
+export interface ServiceCall {
+  readonly name: string;
+  /** Packed when the call began, so that all attempts send the same. */
+  readonly input: string;
+  /** Of its key, if that can be guessed. */
+  readonly hash: number | undefined;
+}
+
+/** A verdict that has been read. Its error is not that of an attempt, and must not be retried. */
+export type Ending =
+  | { readonly value: unknown; readonly error?: undefined }
+  | { readonly error: Error };
+
+export type Terms = Omit<ServiceOperation, 'op' | 'service' | 'name' | 'input'>;
+
+export async function callAlone(
+  remote: Remote,
+  call: ServiceCall,
+  terms: Terms,
+  limits: CallOptions,
+): Promise<Ending> {
+  const { writer, routes } = remote;
+  const isKnownQuery = routes.names.get(call.name)?.isQuery === true;
+  if (
+    terms.idempotencyKey !== undefined ||
+    (terms.consistency ?? terms.maxStalenessMs) !== undefined
+  )
+    return await send(remote, call, terms, limits);
+  if (isKnownQuery) {
+    try {
+      return await send(remote, call, terms, limits);
+    } catch (error) {
+      // A later version of the service has made a command of it.
+      if (!isKommanderError(error) || error.details.argument !== 'idempotencyKey') throw error;
+    }
+  }
+  return await inSession(writer, (idempotencyKey, sequence) =>
+    send(remote, call, { idempotencyKey, sequence }, limits),
+  );
+}
+
+function send(
+  remote: Remote,
+  { name, input, hash }: ServiceCall,
+  terms: Terms,
+  limits: CallOptions,
+): Promise<Ending> {
+  const { writer, service, routes } = remote;
+  const operation = { op: 'service', service, name, input, ...terms } as const;
+  const request = new ServiceRequest(remote, operation, hash, (fields) => {
+    const { result, isQuery, keyPath } = fields as Partial<ServiceOutcome>;
+    if (typeof isQuery !== 'boolean') return undefined;
+    routes.names.set(name, { isQuery, keyPath: Array.isArray(keyPath) ? keyPath : undefined });
+    return endingOf(result);
+  });
+  return callServers(writer, request, limits);
+}
+
+/** A class, so that a request that joins a batch never makes its body. */
+export class ServiceRequest<Result> implements Request<Result> {
+  readonly method = 'POST';
+  readonly isWrite: boolean;
+  readonly operation: Request<Result>['operation'];
+  readonly #routes: ServiceRoutes;
+  readonly #given: ServiceOperation | CommandGroup;
+  readonly #hash: number | undefined;
+  readonly #read: (fields: Fields) => Result | undefined;
+  #body: string | undefined;
+
+  constructor(
+    { routes }: Remote,
+    given: ServiceOperation | CommandGroup,
+    hash: number | undefined,
+    read: (fields: Fields) => Result | undefined,
+  ) {
+    this.#routes = routes;
+    this.#given = given;
+    this.#hash = hash;
+    this.#read = read;
+    this.isWrite = given.idempotencyKey !== undefined;
+    if (given.op === 'commands' || given.input.length <= batchLimits.valueBytesMax)
+      this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...given, ageMs } : given);
+  }
+
+  get body(): string {
+    this.#body ??= JSON.stringify(this.#given);
+    return this.#body;
+  }
+
+  path(ageMs: number): string {
+    return `/v1/services${ageMs > 0 && this.isWrite ? `?age-ms=${ageMs}` : ''}`;
+  }
+
+  headers(): Record<string, string> {
+    return { 'content-type': 'application/json' };
+  }
+
+  leader(): string | undefined {
+    return this.#routes.rangeAt(this.#hash)?.leader;
+  }
+
+  async take(reply: { text(): Promise<string> }): Promise<Result | undefined> {
+    return this.takeOutcome(fieldsIn(await reply.text()));
+  }
+
+  takeOutcome(fields: Fields): Result | undefined {
+    this.#routes.noteHint(fields.hint);
+    return this.#read(fields);
+  }
+}
+
+/** Undefined if it is not the verdict of a node. */
+export function endingOf(verdict: unknown): Ending | undefined {
+  try {
+    if (typeof verdict === 'string') return { value: unpackValue(verdict) };
+    const fields = Object(verdict) as Fields;
+    const error = errorOf(fields);
+    if (error === undefined || typeof fields.cause !== 'string') return error && { error };
+    const { message, code, details, mayHaveCommitted } = error;
+    const cause = unpackValue(fields.cause);
+    return { error: new FreeKommanderError(message, { code, details, mayHaveCommitted, cause }) };
+  } catch {
+    // The text is not a value.
+    return undefined;
+  }
+}

@@ -1,0 +1,114 @@
+// `client.service`: an object that has a method for any name, because the client has only the types
+// of a service. The node tells whether a name is a command, a query or neither.
+
+import { invalidArgument, invalidOption, isKommanderError } from '../../base/errors.ts';
+import type { OptionTable } from '../../base/option-table.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { Client } from '../api.ts';
+import { whenAdmitted } from '../core/admission.ts';
+import { checkOptions, getRules, transactionRules } from '../core/arguments.ts';
+import type { Writer } from '../core/sessions.ts';
+import { packValue } from '../protocol/values.ts';
+import type { CommandOptions, QueryOptions } from './api.ts';
+import { callAlone, type Remote } from './calls.ts';
+import { callInGroup } from './grouping.ts';
+import { ServiceRoutes } from './routes.ts';
+
+type Options = CommandOptions & QueryOptions;
+
+const optionRules: OptionTable<Options> = {
+  ...getRules,
+  ...transactionRules,
+  sequence: { min: 0, max: Number.MAX_SAFE_INTEGER },
+};
+
+/** The services of a client, and the methods of each, that are kept. Names may come from users. */
+export const keptNamesMax = 1_024;
+
+export function servicesOf(writer: Writer): Pick<Client, 'service'> {
+  const proxyOf = remembering((service) =>
+    newProxy({ writer, service, routes: new ServiceRoutes() }),
+  );
+  return {
+    service(name) {
+      if (typeof name !== 'string' || !/^[ -~]{1,255}$/.test(name))
+        throw invalidArgument('name', 'give the name that the service has in the option machines');
+      return proxyOf(name) as never;
+    },
+  };
+}
+
+function newProxy(remote: Remote): object {
+  const method = remembering((name) => methodOf(remote, name));
+  return new Proxy(Object.freeze({}), {
+    // Promises, loggers and frameworks look for such properties, and would call what they find.
+    get: (target, name) =>
+      typeof name === 'symbol' || name in target || /^(?:then$|toJSON$|_|\$\$)/.test(name)
+        ? (Reflect.get(target, name) as unknown)
+        : method(name),
+  });
+}
+
+/** Everything that a command or a query offers, since the name may be either. */
+function methodOf(remote: Remote, name: string): object {
+  const method = (given: unknown, options?: Options) => call(remote, name, given, options);
+  const attempt: typeof method = (given, options) => attempted(method(given, options));
+  return Object.assign(method, { attempt });
+}
+
+async function call(
+  remote: Remote,
+  name: string,
+  given: unknown,
+  options: Options | undefined,
+): Promise<unknown> {
+  if (options !== undefined) checkOptions(options, optionRules);
+  const { idempotencyKey, sequence, consistency, maxStalenessMs } = options ?? {};
+  if (sequence !== undefined && idempotencyKey === undefined)
+    throw invalidOption('sequence', 'needs idempotencyKey');
+  const packed = { name, input: packInput(given), hash: remote.routes.hashOf(name, given) };
+  const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
+    (idempotencyKey ?? consistency ?? maxStalenessMs) === undefined
+      ? callInGroup(remote, packed, limits)
+      : callAlone(
+          remote,
+          packed,
+          { idempotencyKey, sequence, consistency, maxStalenessMs },
+          limits,
+        ),
+  );
+  if (ending.error !== undefined) throw ending.error;
+  return ending.value;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function packInput(given: unknown): string {
+  try {
+    return packValue(given);
+  } catch (cause) {
+    const { path = '' } = Object(cause) as { readonly path?: string };
+    const problem = `the input is not data: ${messageOf(cause)}, at input${path}`;
+    throw invalidArgument('input', problem, cause);
+  }
+}
+
+async function attempted(result: Promise<unknown>): Promise<unknown> {
+  try {
+    return { refusal: undefined, result: await result };
+  } catch (error) {
+    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+    return { refusal: error.details.refusal, details: error.cause };
+  }
+}
+
+function remembering(make: (name: string) => object): (name: string) => object {
+  const made = new Map<string, object>();
+  return (name) => {
+    let value = made.get(name);
+    if (value === undefined) {
+      value = make(name);
+      if (made.size < keptNamesMax) made.set(name, value);
+    }
+    return value;
+  };
+}

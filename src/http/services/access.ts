@@ -1,0 +1,163 @@
+// Who may call what. `admitCall` is the one way from the names in a request to a command or query:
+// it finds what is public, checks the input, computes the key, and asks the token and the hook.
+
+import { KommanderError } from '../../base/errors.ts';
+import { shownJson } from '../../base/shown-json.ts';
+import { isThenable } from '../../base/thenables.ts';
+import { stackOf } from '../../base/thrown.ts';
+import { CallTime } from '../../node/services/routing/call-time.ts';
+import {
+  accessOf,
+  type Method,
+  methodsOf,
+  parsedInput,
+  type ServiceAccess,
+  valid,
+} from '../../node/services/routing/service-handles.ts';
+import type { Parsed } from '../../typed/commands/schema.ts';
+import type { AnyDefinition, PublicCall } from '../../typed/definition.ts';
+import { keyOf } from '../../typed/service/calls.ts';
+import type { Caller } from '../caller.ts';
+import type { Served } from '../group.ts';
+import { writeTimeoutMs } from '../idempotency.ts';
+import { Leaders } from '../leaders.ts';
+
+/** A service of the node. */
+export interface ServedService {
+  readonly served: Served;
+  /** In the option `machines`. */
+  readonly name: string;
+  readonly machine: { readonly commands: unknown; readonly queries: unknown };
+  readonly definition: AnyDefinition;
+  readonly access: ServiceAccess;
+  /** The public commands and queries. A command's outcome is passed on as it is. */
+  readonly methods: ReadonlyMap<string, Method>;
+  readonly leaders: Leaders;
+}
+
+export interface ServedServices extends Served {
+  /** Those that have anything public. */
+  readonly services: ReadonlyMap<string, ServedService>;
+}
+
+/** A call that its caller may make. */
+export interface Admitted {
+  readonly service: ServedService;
+  readonly caller: Caller;
+  readonly method: Method;
+  /** The input as the caller has sent it, and as the schema has given it. */
+  readonly given: unknown;
+  readonly input: unknown;
+  /** Empty if the command or query has none. */
+  readonly key: string;
+}
+
+export function serveServices(served: Served): ServedServices {
+  const services = new Map<string, ServedService>();
+  for (const [name, factory] of Object.entries(served.namedMachines)) {
+    const { definition } = factory as { readonly definition?: AnyDefinition };
+    if (definition?.commands === undefined) continue;
+    const machine = factory as object as ServedService['machine'];
+    const access = accessOf(served.node.service(machine));
+    const methods = new Map<string, Method>();
+    for (const method of [...methodsOf(access, 'commands'), ...methodsOf(access, 'queries')])
+      if (method.operation.options?.public === true)
+        methods.set(method.name, { ...method, finish: (commit) => commit });
+    if (methods.size === 0 && !definition.publicEvents?.length) continue;
+    const leaders = new Leaders(served.node, name);
+    services.set(name, { served, name, machine, definition, access, methods, leaders });
+  }
+  return { ...served, services };
+}
+
+/** @throws ROUTE_NOT_FOUND */
+export function serviceNamed({ services }: ServedServices, name: string): ServedService {
+  const service = services.get(name);
+  if (service !== undefined) return service;
+  throw notFound(
+    `this node has no service ${shownJson(name, 64)} with anything public; it has ${listed(services)}. A service has its name from the option machines`,
+    name,
+  );
+}
+
+/**
+ * It returns a promise only if the schema or the hook does.
+ *
+ * @throws ROUTE_NOT_FOUND, INVALID_ARGUMENT, PERMISSION_DENIED, WAIT_TIMEOUT
+ */
+export function admitCall(
+  service: ServedService,
+  caller: Caller,
+  { name, given }: { readonly name: string; readonly given: unknown },
+): Admitted | Promise<Admitted> {
+  const method = service.methods.get(name);
+  if (method === undefined)
+    throw notFound(
+      `the service "${service.name}" has no public command or query ${shownJson(name, 64)}; it has ${listed(service.methods)}. Only the option "public: true" makes one public`,
+      `${service.name}/${name}`,
+    );
+  const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
+    const key = valid(keyOf, method.operation, input);
+    const admitted = { service, caller, method, given, input, key };
+    return checkAdmitted(admitted)?.then(() => admitted) ?? admitted;
+  };
+  const parsing = parsedInput(method.operation, given);
+  return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
+}
+
+/** @throws PERMISSION_DENIED, WAIT_TIMEOUT */
+export function checkAdmitted(admitted: Admitted): Promise<void> | undefined {
+  const { service, caller, method, input } = admitted;
+  const kind = method.kind === 'commands' ? 'command' : 'query';
+  const key = method.operation.options?.key === undefined ? undefined : admitted.key;
+  return checkAllowed(service, caller, { kind, name: method.name, input, key });
+}
+
+/** Asks the token, and then the hook. @throws PERMISSION_DENIED, WAIT_TIMEOUT */
+export function checkAllowed(
+  service: ServedService,
+  caller: Caller,
+  { kind, name, input, key }: Omit<PublicCall, 'caller'>,
+): Promise<void> | undefined {
+  caller.checkService(kind === 'command' ? 'write' : 'read', service.name, key);
+  const { authorize } = service.definition;
+  if (authorize === undefined) return undefined;
+  const take = (verdict: unknown): undefined => {
+    if (verdict !== true) throw denied(service, 'does not allow this call', 'not-authorized');
+  };
+  const fail = (error: unknown): never => {
+    const fields = { service: service.name, name, error: stackOf(error) };
+    service.served.observer({ level: 'error', name: 'authorize-failed', fields });
+    throw denied(service, "has thrown, see the node's log", 'authorize-failed');
+  };
+  let verdict: unknown;
+  try {
+    verdict = authorize({ caller: caller.id, kind, name, input, key });
+  } catch (error) {
+    fail(error);
+  }
+  if (!isThenable(verdict)) return take(verdict);
+  return timeOf(service).until(Promise.resolve(verdict).then(take, fail), () => {
+    const message = `authorize of the service "${service.name}" has not decided in ${writeTimeoutMs} ms; nothing was done`;
+    const details = { timeoutMs: writeTimeoutMs };
+    return new KommanderError(message, { code: 'WAIT_TIMEOUT', details });
+  });
+}
+
+function timeOf({ access }: ServedService): CallTime<{ readonly timeoutMs: number }> {
+  return new CallTime(access.owner.timing, { timeoutMs: writeTimeoutMs });
+}
+
+function denied({ name }: ServedService, problem: string, reason: string): KommanderError {
+  const message = `authorize of the service "${name}" ${problem}; nothing was done`;
+  return new KommanderError(message, { code: 'PERMISSION_DENIED', details: { reason } });
+}
+
+function notFound(message: string, rest: string): KommanderError {
+  const details = { path: `/v1/services/${rest.slice(0, 200)}` };
+  return new KommanderError(message, { code: 'ROUTE_NOT_FOUND', details });
+}
+
+function listed(named: ReadonlyMap<string, unknown>): string {
+  return [...named.keys()].join(', ') || 'none';
+}

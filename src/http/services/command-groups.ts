@@ -1,0 +1,192 @@
+// The operation `commands`: calls that take effect as one list with one session, in the version of
+// the range that the client names. A call that is not admitted, or whose key is elsewhere, is left
+// out. The receipt says which calls were written, so an attempt that leaves out others fails with
+// IDEMPOTENCY_KEY_REUSED, and a call that an answer leaves out has had no effect in any attempt.
+
+import { clientKeyPrefix } from '../../base/client-keys.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { Rule } from '../../base/option-table.ts';
+import { isThenable } from '../../base/thenables.ts';
+import { batchLimits } from '../../client/protocol/batch.ts';
+import type { CommandGroup, CommandGroupOutcome, Verdict } from '../../client/protocol/services.ts';
+import { packValue } from '../../client/protocol/values.ts';
+import { hashEnd } from '../../cluster/hash-ranges.ts';
+import { CallTime } from '../../node/services/routing/call-time.ts';
+import {
+  isSettled,
+  mixedCall,
+  routeOf,
+  sameCall,
+  valid,
+} from '../../node/services/routing/service-handles.ts';
+import type { HandleOptions } from '../../node/shared/api/calls.ts';
+import type { Route, RoutedCommit } from '../../node/shared/api/routing.ts';
+import type { ProposalInput } from '../../ports/state-machine.ts';
+import { type Call, callType, encodeCall } from '../../typed/service/formats.ts';
+import type { Caller } from '../caller.ts';
+import { checkFields, type Fields, onceRules } from '../fields.ts';
+import { onceOptions } from '../idempotency.ts';
+import { type Admitted, admitCall, type ServedService } from './access.ts';
+import { givenIn, verdictOf } from './running.ts';
+
+const { operationsMax } = batchLimits;
+const isTexts = (call: unknown): boolean =>
+  Array.isArray(call) && typeof call[0] === 'string' && typeof call[1] === 'string';
+
+const neededRules: Readonly<Record<string, Rule>> = {
+  fromHash: { min: 0, max: hashEnd - 1 },
+  endHash: { min: 1, max: hashEnd },
+  rangeVersion: { min: 0, max: Number.MAX_SAFE_INTEGER },
+  // Nobody can guess such a key, so it needs no scope, which could differ between attempts.
+  idempotencyKey: {
+    expected: `${clientKeyPrefix} and 22 random characters`,
+    accepts: (key) =>
+      typeof key === 'string' && key.startsWith(clientKeyPrefix) && /^[!-~]{25}$/.test(key),
+  },
+  calls: {
+    expected: `1 to ${operationsMax} pairs of a name and an input`,
+    accepts: (calls) =>
+      Array.isArray(calls) &&
+      calls.length > 0 &&
+      calls.length <= operationsMax &&
+      calls.every(isTexts),
+  },
+};
+const groupRules = new Map(Object.entries({ ...onceRules, ...neededRules }));
+
+/** @throws INVALID_ARGUMENT */
+export function parseGroup(fields: Fields): CommandGroup {
+  checkFields(fields, groupRules, 'service');
+  for (const name in neededRules)
+    if (fields[name] === undefined) throw invalidArgument(name, `a group needs "${name}"`);
+  return fields as object as CommandGroup;
+}
+
+interface Writing {
+  readonly service: ServedService;
+  readonly caller: Caller;
+  readonly group: CommandGroup;
+  /** Every heir of the range has its receipts, so any of its hashes leads to them. */
+  readonly route: Route;
+  readonly once: HandleOptions;
+  readonly time: CallTime<HandleOptions>;
+}
+
+/** A call's entry, or why it is left out. */
+type Prepared = ProposalInput | KommanderError;
+
+/** @throws as `replicate`; if all calls are left out, the reason of the first */
+export async function writeGroup(
+  service: ServedService,
+  caller: Caller,
+  group: CommandGroup,
+): Promise<CommandGroupOutcome> {
+  const { access, served } = service;
+  const once: HandleOptions = onceOptions(group, served.sessionMs);
+  const time = new CallTime(access.owner.timing, once);
+  checkRange(service, group);
+  const writing = {
+    service,
+    caller,
+    group,
+    route: access.keys.routeAt(group.fromHash),
+    once,
+    time,
+  };
+  const begun = group.calls.map((call) => prepare(writing, call));
+  const prepared = (begun.some(isThenable) ? await Promise.all(begun) : begun) as Prepared[];
+  const entries: ProposalInput[] = [];
+  let written = '';
+  for (const [at, [name, input]] of group.calls.entries()) {
+    const entry = prepared[at] as Prepared;
+    if (entry instanceof KommanderError) continue;
+    entries.push(entry);
+    written += `${at} ${name} ${input}\n`;
+  }
+  if (entries.length === 0) throw prepared[0] as KommanderError;
+  const commit = await writeEntries(writing, entries, written);
+  const outcomes = (commit?.result as unknown[] | undefined)?.values();
+  const result = prepared.map((entry): Verdict | null =>
+    commit === undefined || entry instanceof KommanderError
+      ? null
+      : verdictOf(outcomes?.next().value, commit, packValue),
+  );
+  return { result, hint: service.leaders.hintOf(writing.route.partitionId) };
+}
+
+/**
+ * The bounds need no check once the range has a later version, because nothing is written then.
+ * @throws PARTITION_MOVED
+ */
+function checkRange({ access }: ServedService, group: CommandGroup): void {
+  const { fromHash, endHash, rangeVersion } = group;
+  const known = access.keys.ranges().find((range) => fromHash < range.endHash);
+  if (known !== undefined && known.rangeVersion > rangeVersion) return;
+  const isSame = known?.fromHash === fromHash && known.endHash === endHash;
+  if (isSame && known.rangeVersion === rangeVersion) return;
+  throw new KommanderError(
+    `this node does not know version ${rangeVersion} of the group's range; nothing was written, ask another node`,
+    { code: 'PARTITION_MOVED', details: { partitionId: known?.partitionId ?? 0 } },
+  );
+}
+
+function prepare(
+  writing: Writing,
+  [name, input]: CommandGroup['calls'][number],
+): Prepared | Promise<Prepared> {
+  try {
+    const admitted = admitCall(writing.service, writing.caller, { name, given: givenIn(input) });
+    const entry = isThenable(admitted)
+      ? admitted.then((each) => entryOf(writing, each))
+      : entryOf(writing, admitted);
+    return isThenable(entry) ? entry.catch(reasonToLeaveOut) : entry;
+  } catch (error) {
+    // Not at once: the promises of earlier calls need somebody who waits for them.
+    return Promise.resolve(error).then(reasonToLeaveOut);
+  }
+}
+
+/** After a passing failure, the next attempt would leave out other calls, so it fails them all. */
+function reasonToLeaveOut(error: unknown): KommanderError {
+  if (error instanceof KommanderError && !error.retryable) return error;
+  throw error;
+}
+
+/** @throws INVALID_ARGUMENT, MACHINE_VERSION */
+function entryOf(
+  { service, group, route, once, time }: Writing,
+  { method, given, input, key }: Admitted,
+): ProposalInput | Promise<ProposalInput> {
+  const hash = service.access.keys.hashOf(key);
+  if (method.kind !== 'commands' || hash < group.fromHash || hash >= group.endHash)
+    throw invalidArgument('calls', `${method.name} is not a command with a key in this range`);
+  // It refuses a command without a key where the state is spread.
+  if (method.operation.options?.key === undefined) routeOf(method, key);
+  if (isSettled(method, route, once)) return encoded(sameCall(method, key, input));
+  const pending = { route, key, given, input, options: { ...time.rest(), retry: true } };
+  return mixedCall(method, pending).then(([call]) => encoded(call));
+}
+
+function encoded(call: Call): ProposalInput {
+  return { type: callType, data: valid(encodeCall, call) };
+}
+
+/** @returns undefined if the range has changed, and no attempt has had an effect or ever will */
+async function writeEntries(
+  { service, group, route, time }: Writing,
+  entries: readonly ProposalInput[],
+  written: string,
+): Promise<RoutedCommit | undefined> {
+  const { firstCalls } = service.access;
+  const _fingerprint = Buffer.from(written);
+  const options = { ...time.rest(), ifRangeVersion: group.rangeVersion, _fingerprint };
+  const write = (rest: HandleOptions): Promise<RoutedCommit> => route.replicate(entries, rest);
+  try {
+    return await (firstCalls.isHeld(route)
+      ? firstCalls.afterWait(route, group.calls[0]?.[0] ?? '', options, write)
+      : write(options));
+  } catch (error) {
+    if (isKommanderError(error, 'PARTITION_MOVED') && 'rangeVersion' in error.details) return;
+    throw error;
+  }
+}

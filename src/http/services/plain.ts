@@ -1,0 +1,60 @@
+// `POST /v1/services/{service}/{operation}`: a command or query with plain JSON, for any language.
+// The body is the input, and the answer is the result.
+
+import { utf8Text } from '../../base/bytes.ts';
+import { invalidArgument } from '../../base/errors.ts';
+import { httpStatusOf } from '../../base/http-errors.ts';
+import { changedNumberIn } from '../../base/json-numbers.ts';
+import { harmless } from '../../base/shown-json.ts';
+import { callBytesMax } from '../../client/protocol/services.ts';
+import { type Answer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
+import type { HttpContext } from '../group.ts';
+import { parseIdempotency } from '../idempotency.ts';
+import { consistencyNames, parseConsistency } from '../parameters.ts';
+import { admitCall, type ServedServices, serviceNamed } from './access.ts';
+import { answerText, givenIn, runCommand, runQuery, verdictOf } from './running.ts';
+
+export async function callPlainly(state: ServedServices, context: HttpContext): Promise<Answer> {
+  const { caller, captured, further, query, headers } = context;
+  const service = serviceNamed(state, percentDecoded(captured) ?? captured);
+  const name = percentDecoded(further[0] ?? '') ?? '';
+  const given = inputIn(await context.readBody(callBytesMax, 'input'));
+  const admitted = await admitCall(service, caller, { name, given });
+  if (admitted.method.kind === 'queries') {
+    const options = parseConsistency(parseQuery(query, consistencyNames), 'linearizable');
+    return { status: 200, body: `${answerText(await runQuery(admitted, options), plainJson)}\n` };
+  }
+  const age = parseQuery(query, ['idempotency-age-ms'])['idempotency-age-ms'];
+  const once = parseIdempotency(headers, age, state.sessionMs);
+  const commit = await runCommand(admitted, once);
+  const isReplayed = commit.repeated === true && once.idempotencyKey !== undefined;
+  const replayed = isReplayed ? { 'idempotent-replayed': 'true' } : {};
+  const verdict = verdictOf(commit.result, commit, plainJson);
+  if (typeof verdict === 'string') return { status: 200, headers: replayed, body: `${verdict}\n` };
+  const cause: unknown = verdict.cause && JSON.parse(verdict.cause);
+  const body = `${harmless(JSON.stringify({ ...verdict, cause }))}\n`;
+  return { status: httpStatusOf[verdict.code], headers: replayed, body };
+}
+
+/** @throws INVALID_ARGUMENT */
+function inputIn(body: Uint8Array): unknown {
+  if (body.byteLength === 0) return undefined;
+  if (jsonOf(body) === undefined)
+    throw invalidArgument('body', 'the body must be the input as JSON; a text needs its quotes');
+  const text = utf8Text(body);
+  const change = changedNumberIn(text);
+  if (change !== undefined) throw invalidArgument('input', `the input is not valid: ${change}`);
+  return givenIn(text);
+}
+
+/** Throws for a cycle. A `Date` is ISO 8601 already. */
+function plainJson(result: unknown): string {
+  function plain(this: Record<string, unknown>, name: string, value: unknown): unknown {
+    // A Buffer has a JSON of its own, which `value` is.
+    const own = this[name];
+    if (own instanceof Uint8Array) return Buffer.from(own).toString('base64');
+    if (own instanceof Map || own instanceof Set) return [...own];
+    return typeof value === 'bigint' ? String(value) : value;
+  }
+  return harmless(JSON.stringify(result, plain) ?? 'null');
+}

@@ -1,0 +1,75 @@
+// Runs a call that is admitted, with the very input that the token and the hook have seen.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
+import { unpackInput } from '../../client/protocol/values.ts';
+import { read, valid, writeParsed } from '../../node/services/routing/service-handles.ts';
+import type { ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
+import type { RoutedCommit } from '../../node/shared/api/routing.ts';
+import { Failure } from '../../typed/commands/outcome.ts';
+import { reasonOf } from '../../typed/commands/thrown.ts';
+import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
+import { type Admitted, checkAdmitted } from './access.ts';
+
+/** The value of a text of `packValue`. @throws INVALID_ARGUMENT */
+export function givenIn(text: string): unknown {
+  return valid(unpackInput, text);
+}
+
+/** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
+export function runCommand(admitted: Admitted, once: WriteOptions): Promise<RoutedCommit> {
+  const { caller, given, input, key } = admitted;
+  const method: Admitted['method'] = {
+    ...admitted.method,
+    checkDraw: (draw) => checkAdmitted({ ...admitted, input: draw.input, key: draw.key }),
+  };
+  const options = { timeoutMs: writeTimeoutMs, ...scopedOptions(caller, key, once) };
+  return writeParsed(method, given, input, options) as Promise<RoutedCommit>;
+}
+
+/** @throws REQUEST_REFUSED, and as `read` */
+export async function runQuery(
+  { method, given, input }: Admitted,
+  options: ReadOptions,
+): Promise<unknown> {
+  try {
+    return await read(method, given, options, { value: input });
+  } catch (error) {
+    if (isKommanderError(error) || method.operation.options?.combine === undefined) throw error;
+    throw queryFailed(`combine has thrown: ${reasonOf(error)}`);
+  }
+}
+
+/** The answer of a query as text. @throws REQUEST_REFUSED */
+export function answerText(answer: unknown, pack: (value: unknown) => string): string {
+  try {
+    return pack(answer);
+  } catch (error) {
+    throw queryFailed(`its answer cannot be sent: ${reasonOf(error)}`);
+  }
+}
+
+/** The result of a command as text, or its error. Only a refusal has its details as `cause`. */
+export function verdictOf(
+  outcome: unknown,
+  { partitionId, index }: RoutedCommit,
+  pack: (value: unknown) => string,
+): string | (HttpErrorBody & { readonly cause?: string }) {
+  const error = outcome instanceof Failure ? (outcome.toError(false) as KommanderError) : undefined;
+  try {
+    if (error === undefined) return pack(outcome);
+    const hasCause = error.code === 'COMMAND_REFUSED' && error.cause !== undefined;
+    return { ...errorFields(error), ...(hasCause && { cause: pack(error.cause) }) };
+  } catch (thrown) {
+    const message = `the command took effect, but its result cannot be sent: ${reasonOf(thrown)}`;
+    const details = { partitionId, index };
+    return errorFields(
+      error ?? new KommanderError(message, { code: 'RESULT_UNAVAILABLE', details }),
+    );
+  }
+}
+
+function queryFailed(reason: string): KommanderError {
+  const details = { reason };
+  return new KommanderError(`the query failed: ${reason}`, { code: 'REQUEST_REFUSED', details });
+}
