@@ -17,6 +17,7 @@ import type {
   ServerStart,
 } from './group.ts';
 import { operatorRoutes } from './operators/routes.ts';
+import { serviceRoutes } from './services/group.ts';
 
 interface Mount<Given> {
   readonly group: RouteGroup<unknown, Given>;
@@ -46,7 +47,7 @@ export class Mounts<Given> {
   constructor(options: MountOptions<Given>) {
     this.#options = options;
     // The router tries the routes in this order, and operators call least often.
-    this.#mounts = [...options.groups, operatorRoutes].map((group) => ({ group }));
+    this.#mounts = [...options.groups, serviceRoutes, operatorRoutes].map((group) => ({ group }));
     const table: Record<string, MountedRoute> = {};
     const parameters: Record<string, string> = {};
     for (const mount of this.#mounts) {
