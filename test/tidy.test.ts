@@ -214,6 +214,8 @@ test('the server uses the library through its public entries and src/offline alo
 test('pure folders import nothing of Node and no package', () => {
   const offenders = code
     .filter((file) => pureFolders.includes(folderOf(file)))
+    // Only `kommander/client` loads it, and not the entry for pages without a bundler.
+    .filter((file) => file.path !== 'src/client/protocol/values.ts')
     .flatMap((file) => importsOf(file).filter(({ target }) => !target.startsWith('.')))
     .map(({ at, target }) => `${at} imports ${target}`);
   expectNone(offenders);
