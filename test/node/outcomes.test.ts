@@ -390,6 +390,37 @@ for (const [what, sql, asideCount] of [
   });
 }
 
+test('a replica that keeps differing is compared after each rebuild, keeps its first state aside, and is given up (slow)', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const shops = { a: shop(sound), b: shop(sound), c: shop('INSERT INTO orders VALUES (?, 2)') };
+  await using cluster = nodeCluster({ settings, machine: undefined });
+  const opening = Object.entries(shops).map(([id, stateMachine]) =>
+    cluster.begin(id, { stateMachine, stateDirectory: join(directory, id) }),
+  );
+  await cluster.drive(Promise.all(opening));
+  for (let count = 0; count < 5; count++) {
+    await cluster.drive(cluster.node('a').service(shops.a).order(`tea ${count}`));
+    await cluster.run(3_000);
+  }
+  const compared = cluster.seat('c').observed.filter(({ name }) => name === 'rebuild-compared');
+  assert.deepEqual(
+    compared.map(({ fields }) => fields.outcome),
+    ['equal', 'equal', 'equal'],
+  );
+  const rowCounts = ['differing-1', 'differing-1.last'].map((name) => {
+    const aside = new (loadSqlite().DatabaseSync)(join(directory, 'c', name));
+    const { n } = aside.prepare('SELECT count(*) AS n FROM orders').get() ?? {};
+    aside.close();
+    return n;
+  });
+  assert.deepEqual(rowCounts, [1, 3]);
+  const { findings } = await cluster.drive(cluster.node('a').explain());
+  const finding = findings.find(({ cause }) => cause === 'replica-in-doubt');
+  assert.match(finding?.nextStep ?? '', /kommander rebuild 1 --node c/);
+  assert.match(finding?.evidence.join() ?? '', /rebuilt 3 times/);
+});
+
 test('a deployment whose earlier version was edited loses no order, and does not switch (slow)', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));

@@ -24,10 +24,13 @@ import { nowMs } from '../../shared/index.ts';
 import type { Healing, Services } from '../state/context.ts';
 import { keepAside } from './keeping-aside.ts';
 import { busy, rebuildFrom, rebuildMsMax } from './rebuilding.ts';
+import { verifyOne } from './verifying.ts';
 
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
   attemptsMax: 10,
+  /** A replica that is in doubt again after so many rebuilds has a cause that none mends. */
+  replacedMax: 3,
   /**
    * After so long without damage, the count begins anew. A failing disk must not load the peers.
    */
@@ -46,11 +49,14 @@ export function tickHealing(services: Services): void {
       continue;
     const known = healings.get(partition.id);
     const isRecent = known !== undefined && nowMs(services) - known.seenMs < healingLimits.forgetMs;
-    const healing = isRecent ? known : { count: 0, dueMs: 0, seenMs: 0, failure: undefined };
+    const healing = isRecent
+      ? known
+      : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };
     healing.seenMs = nowMs(services);
     healings.set(partition.id, healing);
     if (rebuilding.has(partition.id) || rebuilding.size >= healingLimits.underWayMax) continue;
     if (healing.count >= healingLimits.attemptsMax || nowMs(services) < healing.dueMs) continue;
+    if (!isDamaged(partition) && healing.replacedCount >= healingLimits.replacedMax) continue;
     const sources = sourcesOf(services, partition);
     const from = sources[healing.count % sources.length];
     if (from !== undefined) void heal(services, partition, { from, healing });
@@ -98,6 +104,10 @@ async function heal(
     const prepare = isDamaged(partition) ? undefined : () => giveUp(services, partition, from);
     await rebuildFrom(services, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
     healing.failure = undefined;
+    if (prepare !== undefined) {
+      healing.replacedCount += 1;
+      void compareRebuilt(services, partition);
+    }
   } catch (error) {
     healing.failure = `from ${from}: ${messageOf(error)}`;
     const level = isKommanderError(error) && attempt < healingLimits.attemptsMax ? 'warn' : 'error';
@@ -107,6 +117,18 @@ async function heal(
   }
   healing.count = attempt;
   healing.dueMs = nowMs(services) + services.settings.electionMs * 2 ** (attempt - 1);
+}
+
+/** The comparison reports a difference as any other does. Never rejects. */
+async function compareRebuilt(services: Services, { id: partitionId }: Partition): Promise<void> {
+  try {
+    const { outcome } = await verifyOne(services, partitionId, {});
+    const level = outcome === 'equal' ? 'info' : 'warn';
+    services.observe({ level, name: 'rebuild-compared', fields: { partitionId, outcome } });
+  } catch (error) {
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    services.observe({ level, name: 'comparison-failed', fields: { partitionId, error } });
+  }
 }
 
 /**

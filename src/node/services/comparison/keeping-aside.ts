@@ -3,6 +3,7 @@
 
 import {
   closeSync,
+  existsSync,
   fdatasync,
   mkdirSync,
   openSync,
@@ -25,7 +26,8 @@ import {
 import type { Services } from '../state/context.ts';
 
 /**
- * The applier must pause, and no other snapshot be under way. A partition has one such file.
+ * The applier must pause, and no other snapshot be under way. A partition has two such files:
+ * the first, which shows the cause best and stays until the operator deletes it, and the last.
  *
  * @returns its path; undefined if the node has no directory for states
  * @throws NODE_CLOSED, the errors of the disk, and those of the machine's `snapshot`
@@ -36,8 +38,9 @@ export async function keepAside(
 ): Promise<string | undefined> {
   const { directory, isRealTime, clock } = services.settings.storeHome;
   if (directory === undefined) return undefined;
-  const path = join(directory, `differing-${id}`);
-  const partPath = `${path}.new`;
+  const firstPath = join(directory, `differing-${id}`);
+  const path = existsSync(firstPath) ? `${firstPath}.last` : firstPath;
+  const partPath = `${firstPath}.new`;
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const descriptor = openSync(partPath, 'w', 0o600);
   try {

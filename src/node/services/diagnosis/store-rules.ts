@@ -23,14 +23,16 @@ function doubtReports(services: Services): StoreReport[] {
   return doubtedHere(services).flatMap((partition) => {
     const doubt = partition.outcomes?.doubt;
     if (doubt?.isChecked !== true) return [];
-    const { count = 0, failure } = services.healings.get(partition.id) ?? {};
+    const { count = 0, replacedCount = 0, failure } = services.healings.get(partition.id) ?? {};
+    const isFutile = replacedCount >= healingLimits.replacedMax;
+    const again = isFutile ? `, although the replica was rebuilt ${replacedCount} times` : '';
     const isRebuilt = trustedSources(services.replicas, partition).length > 0;
     return {
       partitionId: partition.id,
       kind: 'doubted',
-      message: messageText(`in partition ${partition.id}, ${doubtText(doubt)}`),
+      message: messageText(`in partition ${partition.id}, ${doubtText(doubt)}${again}`),
       hasPeers: true,
-      isGivenUp: !isRebuilt || count >= healingLimits.attemptsMax,
+      isGivenUp: !isRebuilt || isFutile || count >= healingLimits.attemptsMax,
       failure: failure && messageText(failure),
     };
   });

@@ -16,6 +16,8 @@ import { newOwnSessions, type OwnSessions } from './sessions.ts';
  */
 export interface Healing {
   count: number;
+  /** The states that were replaced because they were in doubt. */
+  replacedCount: number;
   dueMs: number;
   /** When the replica was last seen damaged. */
   seenMs: number;
