@@ -64,6 +64,11 @@ export function withoutReports(transport: Transport): Transport {
   return altered(transport, { level: 1, clusterLevel: 1, hasLedger: undefined }, 4);
 }
 
+/** Sends what releases send that skip no entries. */
+export function withoutSkips(transport: Transport): Transport {
+  return altered(transport, { level: 3, clusterLevel: 3 }, 6);
+}
+
 function altered(
   transport: Transport,
   genesis: Partial<GenesisItem>,

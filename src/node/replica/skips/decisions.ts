@@ -35,7 +35,12 @@ export function addSkips(replicas: Replicas, added: readonly NamedEntry[]): void
   const { decided, givenUpIds } = replicas.skips;
   for (const skip of added) {
     const entries = [...(decided.get(skip.partitionId)?.entries ?? []), skip];
-    decided.set(skip.partitionId, { entries, agreed: new Set(), unasked: new Map() });
+    decided.set(skip.partitionId, {
+      entries,
+      agreed: new Set(),
+      unasked: new Map(),
+      outdated: new Set(),
+    });
     if (skip.split !== undefined) givenUpIds.add(skip.split.targetId);
     noteSkipsUsed(replicas.peers);
   }

@@ -10,14 +10,24 @@ import { type NamedEntry, withoutSkipped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
+const cutOffReason =
+  'the peer runs an earlier release, which cannot skip an entry, so it is cut off from the partition; upgrade it';
+
 /** Whether the partition's messages pass to and from the peer. If not, the peer will be asked. */
-export function passesGate({ skips, peers }: Replicas, { id }: Partition, peer: NodeId): boolean {
+export function passesGate(replicas: Replicas, { id }: Partition, peer: NodeId): boolean {
+  const { skips, peers } = replicas;
   if (skips.decided.size === 0) return true;
   // Another node may have made the split. Without this node's help, its target commits nothing.
   if (skips.givenUpIds.has(id)) return false;
   const own = skips.decided.get(id);
   if (own === undefined) return true;
-  if (peerLacks(peers, peer, 'skips')) return false;
+  if (peerLacks(peers, peer, 'skips')) {
+    const fields = { partitionId: id, peer, reason: cutOffReason };
+    if (!own.outdated.has(peer))
+      replicas.observe({ level: 'error', name: 'upgrade-needed', fields });
+    own.outdated.add(peer);
+    return false;
+  }
   if (own.agreed.has(peers.replicaIds.get(peer) ?? 0)) return true;
   if (!own.unasked.has(peer)) own.unasked.set(peer, false);
   return false;

@@ -12,6 +12,8 @@ export interface PartitionSkips {
   readonly agreed: Set<ReplicaId>;
   /** The peers that are yet to be asked for that, and whether a call is under way. */
   readonly unasked: Map<NodeId, boolean>;
+  /** The peers whose earlier release was logged. */
+  readonly outdated: Set<NodeId>;
 }
 
 export interface Skips {

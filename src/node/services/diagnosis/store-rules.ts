@@ -1,12 +1,19 @@
-// The troubles of the databases of services, the replicas in doubt, and the findings about them.
-// They travel in a call of their own, because releases have fixed the format of the other facts.
+// The troubles of the databases of services, the replicas in doubt or cut off by a skip, and the
+// findings about them. They travel in a call of their own, because releases have fixed the format of
+// the other facts.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/index.ts';
-import { doubtText, hasOtherVoter, isDamaged, trustedSources } from '../../replica/index.ts';
+import { peerLacks, type Topic } from '../../peers/index.ts';
+import {
+  doubtText,
+  hasOtherVoter,
+  isDamaged,
+  replicaNodes,
+  trustedSources,
+} from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText } from '../../shared/index.ts';
 import { doubtedHere, healingLimits, troubledHere } from '../comparison/healing.ts';
@@ -16,7 +23,20 @@ import { about, partitionsText } from './partition-rules.ts';
 import { reportedPartitionsMax } from './state-report.ts';
 
 export function storeReports(services: Services): StoreReport[] {
-  return [...troubleReports(services), ...doubtReports(services)].slice(0, reportedPartitionsMax);
+  const reports = [troubleReports, doubtReports, cutOffReports].flatMap((of) => of(services));
+  return reports.slice(0, reportedPartitionsMax);
+}
+
+/** A node of an earlier release cannot report this itself, so the message is its id. */
+function cutOffReports({ replicas, peers }: Services): StoreReport[] {
+  return [...replicas.skips.decided.keys()].flatMap((partitionId) => {
+    const partition = replicas.partitions.get(partitionId);
+    const members = partition === undefined ? [] : replicaNodes(replicas, partition);
+    const shared = { partitionId, kind: 'cutOff', hasPeers: true, isGivenUp: false };
+    return members
+      .filter((nodeId) => peerLacks(peers, nodeId, 'skips'))
+      .map((message) => ({ ...shared, message, failure: undefined }));
+  });
 }
 
 function doubtReports(services: Services): StoreReport[] {
@@ -74,12 +94,28 @@ export const storesTopic: Topic<void, readonly StoreReport[], Services> = {
 };
 
 export function storeFindings({ stores }: Facts): Finding[] {
-  return [...(stores ?? [])].flatMap(([nodeId, reports]) => {
+  const cutOff = [...(stores?.values() ?? [])].flat().filter(({ kind }) => kind === 'cutOff');
+  const ofPeers = [...Map.groupBy(cutOff, ({ message }) => message)].map(cutOffFinding);
+  const own = [...(stores ?? [])].flatMap(([nodeId, reports]) => {
     const groups = Map.groupBy(reports, (each) =>
       [each.kind, each.hasPeers, each.isGivenUp].join(),
     );
     return [...groups.values()].flatMap((group) => findingOf(nodeId, group));
   });
+  return [...own, ...ofPeers];
+}
+
+function cutOffFinding([nodeId, reports]: [NodeId, readonly StoreReport[]]): Finding {
+  const ids = [...new Set(reports.map(({ partitionId }) => partitionId))];
+  return {
+    nodeId,
+    ...about(ids),
+    cause: 'upgrade-needed',
+    severity: 'critical',
+    summary: `node ${nodeId} is cut off from ${partitionsText(ids)}`,
+    evidence: ['an operator has skipped an entry, which the release of this node cannot do'],
+    nextStep: `Upgrade node ${nodeId}. It then learns the skip from its peers.`,
+  };
 }
 
 /** @param reports alike but for their partitions and messages */
