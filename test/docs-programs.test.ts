@@ -5,14 +5,13 @@
 // package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { NodeStatus } from '../src/node/shared/api/node.ts';
 import { singleServer } from './server/in-process.ts';
 import {
   endOf,
@@ -29,6 +28,8 @@ import {
 import { freePorts } from './support/ports.ts';
 import { quickStart } from './support/quick-start.ts';
 
+/** The programs of the guides import the built package, and its command must be the same copy. */
+const builtEntry = path.join(import.meta.dirname, '../dist/server/main.js');
 const pages = [...guides, 'docs/reference/client.md', 'docs/reference/transactions.md'];
 
 /** The number of fragments in a guide that are compiled only. */
@@ -45,8 +46,8 @@ const filesWithTest: readonly string[] = [
   'docs/operate/security.md file=leader.mjs',
   'docs/start/first-service.md file=shows.ts',
   'docs/start/first-service.md file=try.ts',
-  'docs/start/first-service.md file=server.ts',
-  'docs/start/first-service.md file=app.ts needs=fastify',
+  'docs/start/first-service.md file=book.ts',
+  'docs/start/first-service.md file=app.ts',
 ];
 
 test('every example of the guides is run', () => {
@@ -83,53 +84,54 @@ for (const guide of pages) {
 
 test('the service of the first guide serves from three processes, survives a kill, and ends in order under load', async () => {
   await inDirectory(async (directory) => {
-    for (const [name, text] of filesOf('docs/start/first-service.md'))
-      await writeFile(path.join(directory, name), await withFreePorts(text));
+    const ports = await freePorts(6);
+    const moved = (text: string): string =>
+      text.replace(
+        /\b([78])10([123])\b/g,
+        (_, kind: string, at: string) => `${ports[(Number(kind) - 7) * 3 + Number(at) - 1]}`,
+      );
+    const page = 'docs/start/first-service.md';
+    for (const [name, text] of filesOf(page))
+      await writeFile(path.join(directory, name), moved(text));
     for (const free of ['3\n', '6\n']) assert.equal(await runProgram(directory, 'try.ts'), free);
-    const services = new Map<string, { readonly child: ChildProcess; readonly port: number }>();
+    const text = moved(read(page));
+    const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
+    const members = /KOMMANDER_MEMBERS=(\S+)/.exec(text)?.[1];
+    const env = { ...Object.fromEntries(others), KOMMANDER_MEMBERS: members };
+    const start = (...words: string[]) =>
+      spawn(process.execPath, [quickStart, ...words], { cwd: directory, env, stdio: 'ignore' });
+    const children = [...text.matchAll(/^npx kommander (serve .*--node-id.*)$/gm)].map(
+      ([, line = '']) => start(builtEntry, ...line.split(' ')),
+    );
+    const free = (at: number): Promise<string> =>
+      answer(`http://127.0.0.1:${ports[at]}/v1/services/shows/free`);
     try {
-      const nodeIds = ['a', 'b', 'c'];
-      for (const [at, port] of (await freePorts(nodeIds.length)).entries()) {
-        const nodeId = nodeIds[at] ?? '';
-        const args = [quickStart, 'server.ts', nodeId, String(port)];
-        const child = spawn(process.execPath, args, { cwd: directory });
-        child.stdout.resume();
-        child.stderr.pipe(process.stderr);
-        services.set(nodeId, { child, port });
-      }
-      const ask = (nodeId: string, to: string, method = 'GET'): Promise<string> =>
-        answer(`http://127.0.0.1:${services.get(nodeId)?.port}${to}`, method);
-      assert.equal(await ask('b', '/hamlet'), '0\n');
-      assert.equal(await ask('a', '/hamlet/offer/5', 'POST'), '"ok"\n');
-      assert.match(await ask('b', '/hamlet/book/2', 'POST'), /^{"ticket":"[\w-]{36}","free":3}\n$/);
-      const refusal = await ask('c', '/hamlet/book/4', 'POST');
-      assert.equal(refusal, 'KommanderError: book was refused: SOLD_OUT\n');
-      const status = JSON.parse(await ask('a', '/')) as NodeStatus;
-      assert.equal(status.state, 'running');
-      const leader = status.partitions.at(-1)?.leader ?? '';
-      services.get(leader)?.child.kill('SIGKILL');
-      const left = [...services.keys()].filter((nodeId) => nodeId !== leader);
-      for (const nodeId of left) assert.equal(await ask(nodeId, '/hamlet'), '3\n');
-      await Promise.all(left.map((nodeId) => keepBusy(services.get(nodeId)?.port ?? 0)));
-      const ended = left.map((nodeId) => endOf(services.get(nodeId)?.child));
-      for (const nodeId of left) services.get(nodeId)?.child.kill('SIGTERM');
-      assert.deepEqual(await Promise.all(ended), [0, 0]);
+      assert.equal(await free(1), '0\n');
+      assert.equal(await runProgram(directory, 'book.ts'), '3 SOLD_OUT\n');
+      assert.equal(await free(2), '3\n');
+      const killed = endOf(children[0]);
+      children[0]?.kill('SIGKILL');
+      await killed;
+      assert.equal(await runProgram(directory, 'book.ts'), '6 SOLD_OUT\n');
+      children[0] = start('app.ts', 'a', `${ports[0]}`);
+      assert.equal(await free(0), '6\n');
+      await Promise.all(ports.slice(0, 3).map(keepBusy));
+      const ended = children.map(endOf);
+      for (const child of children) child.kill('SIGTERM');
+      assert.deepEqual(await Promise.all(ended), [0, 0, 0]);
     } finally {
-      for (const { child } of services.values()) child.kill('SIGKILL');
+      for (const child of children) child.kill('SIGKILL');
     }
   });
 });
 
-/** Asks until there is a result or a refusal: a service starts, or changes its leader. */
-async function answer(url: string, method: string): Promise<string> {
+/** Asks until there is an answer: a service starts, or changes its leader. */
+async function answer(url: string): Promise<string> {
   for (let attempt = 1; ; attempt++) {
-    const response = await fetch(url, { method }).catch(() => undefined);
+    const response = await fetch(url, { method: 'POST', body: '"hamlet"' }).catch(() => undefined);
     const text = await response?.text();
-    if ([200, 409].includes(response?.status ?? 0) && text !== undefined) return text;
-    assert.ok(attempt < 300, `${method} ${url}: ${response?.status} ${text}`);
-    // What is open may have been written: the test would count it twice.
-    const isOpen = method === 'POST' && /OUTCOME_UNKNOWN|PROPOSAL_TIMEOUT/.test(text ?? '');
-    assert.ok(!isOpen, text);
+    if (response?.status === 200 && text !== undefined) return text;
+    assert.ok(attempt < 300, `${url}: ${response?.status} ${text}`);
     await sleep(100);
   }
 }
@@ -140,7 +142,8 @@ async function answer(url: string, method: string): Promise<string> {
  */
 async function keepBusy(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
-  const request = 'GET /hamlet HTTP/1.1\r\nhost: localhost\r\n\r\n';
+  const request =
+    'POST /v1/services/shows/free HTTP/1.1\r\nhost: localhost\r\ncontent-length: 3\r\n\r\n"x"';
   socket.write(request.repeat(10));
   socket.on('data', () => socket.write(request));
   socket.on('error', () => {});

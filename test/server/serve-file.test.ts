@@ -10,12 +10,13 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { importMachines } from '../../src/server/serve/services.ts';
-import { entryFile } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { newDirectory } from '../support/stored-directory.ts';
 import { until } from '../support/until.ts';
 
-const library = JSON.stringify(new URL('../../src/index.ts', import.meta.url));
+/** Built, because the sources take long to load at each restart. */
+const entryFile = join(import.meta.dirname, '../../dist/server/main.js');
+const library = JSON.stringify(new URL('../../dist/index.js', import.meta.url));
 const head = `import { defineMachine } from ${library};
   const initial = () => ({ total: 0 });
   const commands = { add: (state) => (state.total += 1) };\n`;

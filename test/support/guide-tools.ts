@@ -1,5 +1,5 @@
-// Runs the files of the guides that need packages which this project does not install: the server
-// with Fastify, a bundle of esbuild, and the test with Vitest and with Jest.
+// Runs the files of the guides that need packages which this project does not install: a bundle
+// of esbuild, and the test with Vitest and with Jest.
 
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -9,24 +9,10 @@ import { filesOf } from './pages.ts';
 import { toolVersions } from './toolchains.ts';
 
 export const guidePackages: readonly string[] = [
-  ...['zod@4.6.7', 'fastify@5.12.10', `esbuild@${toolVersions.esbuild}`],
+  ...['zod@4.6.7', `esbuild@${toolVersions.esbuild}`],
   ...['vitest@5.1.2', 'vite@8.4.6'],
   ...['jest@30.5.2', '@swc/jest@0.2.39', '@swc/core@1.16.32'],
 ];
-
-/** What is appended to the guide's `app.ts`. */
-const requests = `
-import assert from 'node:assert/strict';
-const post = (url, seats, headers) => app.inject({ method: 'POST', url, headers, body: { show: 'lear', seats } });
-const once = { 'idempotency-key': 'first' };
-assert.equal((await post('/offers', 5)).statusCode, 200);
-const booking = (await post('/bookings', 2, once)).json();
-assert.equal(booking.free, 3);
-assert.deepEqual((await post('/bookings', 2, once)).json(), booking);
-assert.deepEqual((await post('/bookings', 4)).json(), { refusal: 'SOLD_OUT', details: { free: 3 } });
-assert.equal((await post('/bookings', 'two')).statusCode, 400);
-await app.close();
-`;
 
 /**
  * @param project has the package and `guidePackages`
@@ -39,14 +25,12 @@ export function guideProblems(project: string): [tool: string, problem: string |
     ...filesOf('docs/build/testing.md'),
   ]);
   const forJest = files.get('shows.test.ts')?.replace("'vitest'", "'@jest/globals'");
-  files.set('app.ts', files.get('app.ts') + requests);
   mkdirSync(cwd);
   for (const [name, text] of files.set('jest.test.ts', forJest ?? ''))
     writeFileSync(path.join(cwd, name), text);
   const bin = path.join(project, 'node_modules/.bin');
   const env = { ...process.env, PATH: `${bin}${path.delimiter}${process.env.PATH}` };
   const commands = {
-    Fastify: 'node app.ts',
     esbuild:
       'esbuild try.ts --bundle --platform=node --format=esm --outfile=dist/try.mjs && node dist/try.mjs',
     Vitest: 'vitest run --root . shows.test.ts',
