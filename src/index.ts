@@ -54,6 +54,7 @@ export type {
   PartitionOverview,
   RangeChangeReport,
   ReplicaReport,
+  ServiceOverview,
   StateReport,
 } from './node/shared/api/diagnosis.ts';
 export type {

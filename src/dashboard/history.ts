@@ -91,7 +91,6 @@ function rate(pairs: readonly Pair[], counter: (meters: Meters) => number): numb
   );
 }
 
-/** Interpolates within a bucket, as `histogram_quantile` of Prometheus does. */
 function quantileMs(
   pairs: readonly Pair[],
   name: keyof Meters['durations'],
@@ -101,6 +100,15 @@ function quantileMs(
   const counts = Array.from({ length: boundsMs.length + 1 }, (_, at) =>
     sum(pairs.map((pair) => growth(pair, ({ durations }) => durations[name].counts[at] ?? 0))),
   );
+  return quantileIn(counts, boundsMs, quantile);
+}
+
+/** Interpolates within a bucket, as `histogram_quantile` of Prometheus does. */
+export function quantileIn(
+  counts: readonly number[],
+  boundsMs: readonly number[],
+  quantile: number,
+): number | undefined {
   let rank = quantile * sum(counts);
   for (const [at, count] of counts.entries()) {
     const lowMs = boundsMs[at - 1] ?? 0;
@@ -115,7 +123,7 @@ function growth({ from, to }: Pair, counter: (meters: Meters) => number): number
   return Math.max(0, counter(to.meters) - counter(from.meters));
 }
 
-function sum(values: readonly number[]): number {
+export function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 

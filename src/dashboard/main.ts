@@ -12,6 +12,7 @@ import { icon, notice } from './parts.ts';
 import { plotsView } from './plots.ts';
 import { refresh, signOut, startPolling } from './polling.ts';
 import { tokenKey } from './requests.ts';
+import { servicesView } from './services.ts';
 import { state } from './state.ts';
 import { verdictOf } from './verdict.ts';
 import { findingsView, whyDialog } from './why.ts';
@@ -58,7 +59,7 @@ function clusterView(cluster: ClusterOverview): TemplateResult {
   const title = findings.every(({ severity }) => severity === 'info') ? 'Notes' : 'Why?';
   return html`<div class="sections ${state.staleReason ? 'stale' : ''}">
     ${findings.length > 0 ? html`<section><header><h2>${state.staleReason ? 'Last known findings' : title}</h2></header>${findingsView(findings)}</section>` : nothing}
-    ${partitions.length > 0 ? [nodesView(cluster), plots, partitionsView(cluster)] : nothing}
+    ${partitions.length > 0 ? [nodesView(cluster), guard([cluster], () => servicesView(cluster)), plots, partitionsView(cluster)] : nothing}
     ${state.events.length > 0 ? eventsView() : nothing}
   </div>`;
 }

@@ -92,8 +92,8 @@ export const columns: Readonly<Record<string, Column>> = {
 };
 
 /**
- * The filter is the id of a partition or of its leader, or else a part of its state or of what
- * keeps its log.
+ * The filter is the id of a partition or of its leader, or else a part of its machine's name,
+ * its state or what keeps its log.
  */
 export function rowsOf(
   cluster: ClusterOverview,
@@ -107,7 +107,9 @@ export function rowsOf(
     String(row.partitionId) === wanted ||
     (isNode
       ? row.leader === wanted
-      : `${row.condition} ${keeperOf(row)}`.includes(wanted.toLowerCase()));
+      : `${row.machine ?? ''} ${row.condition} ${keeperOf(row)}`
+          .toLowerCase()
+          .includes(wanted.toLowerCase()));
   return all
     .filter(matches)
     .sort(

@@ -71,7 +71,7 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
         ${views}
       </div>
     </div>
-    ${state.filter ? html`<button class="quiet" @click=${findKey}>Find the partition of the key “${state.filter}”</button>` : nothing}
+    ${state.filter ? machinesOf(cluster).map(keyButton) : nothing}
   </section>`;
 }
 
@@ -117,7 +117,7 @@ function onFilterKey(event: KeyboardEvent): void {
   event.preventDefault();
   if (event.key === 'ArrowDown') list().focus();
   else if (rows[0]) open(rows[0]);
-  else findKey();
+  else if (state.cluster) findKey(machinesOf(state.cluster)[0]);
 }
 
 function open({ partitionId }: Row): void {
@@ -125,8 +125,20 @@ function open({ partitionId }: Row): void {
   askWhy({ partition: String(partitionId) });
 }
 
-function findKey(): void {
-  askWhy({ key: state.filter });
+/** Each machine has keys of its own. The option `stateMachine` has the empty name. */
+function machinesOf({ partitions }: ClusterOverview): string[] {
+  const names = partitions.flatMap(({ partitionId, machine = '' }) =>
+    partitionId > 0 ? machine : [],
+  );
+  return [...new Set(names)].sort();
+}
+
+function keyButton(machine: string): TemplateResult {
+  return html`<button class="quiet" @click=${() => findKey(machine)}>Find the partition of the key “${state.filter}”${machine && ` of ${machine}`}</button>`;
+}
+
+function findKey(machine: string | undefined): void {
+  askWhy({ key: state.filter, ...(machine && { machine }) });
 }
 
 function rearrange(changes: Partial<State>): void {

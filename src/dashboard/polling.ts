@@ -2,6 +2,7 @@
 
 import type { Access } from '../http/token-lines.ts';
 import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
+import { withReports } from './calls.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
@@ -63,6 +64,7 @@ export async function refresh(): Promise<void> {
       cluster,
       access,
       points,
+      reports: cluster.services ? withReports(state.reports, cluster) : [],
       events: withEvents(state.events, {
         ...answers,
         before: state.cluster,
@@ -106,6 +108,7 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
     cluster: undefined,
     staleReason: undefined,
     points: [],
+    reports: [],
     events: [],
     scrollPx: 0,
     why: undefined,
@@ -114,7 +117,7 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
 }
 
 /** Opens the panel of a partition. */
-export function askWhy(about: { partition: string } | { key: string }): void {
+export function askWhy(about: Readonly<Record<string, string>>): void {
   const query = new URLSearchParams(about).toString();
   update({ why: { query } });
   void explain(query);

@@ -1,7 +1,7 @@
 // Everything that the page shows. Views are functions of it; whoever changes it calls `update`.
 
 import type { Access } from '../http/token-lines.ts';
-import type { Explanation } from '../index.ts';
+import type { Explanation, NodeReport } from '../index.ts';
 import type { Action, Plan } from './actions.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';
@@ -12,6 +12,8 @@ export interface State extends Contact {
   /** Set while the page asks for a token. */
   signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
   points: readonly Point[];
+  /** Those of the last minute, if there are services. */
+  reports: readonly NodeReport[];
   events: readonly ClusterEvent[];
   /** The time that the user points at in the plots. */
   pointedMs?: number | undefined;
@@ -48,6 +50,7 @@ const current: State = {
   answeredMs: 0,
   nowMs: 0,
   points: [],
+  reports: [],
   events: [],
   filter: '',
   order: 'State',

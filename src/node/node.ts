@@ -259,6 +259,7 @@ export function nodeOf(host: Host): KommanderNode {
     timeMs: () => Math.floor(host.time.steady.wallMs()),
     timing: { clock: host.settings.clock, attemptMs: host.settings.proposalTimeoutMs },
     onClose: new Set(),
+    metering: host,
     awaitEntry: (...given) => awaitEntry(host.services, ...given),
     awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
     keysOf: keysByMachine({

@@ -70,6 +70,8 @@ export class OwnTables {
   readonly #connection: Connection;
   /** The first timer, if it was looked up since the timers last changed. */
   #first: { readonly timer: Timer | undefined } | undefined;
+  /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
+  #timerCount: number | undefined;
 
   /** Creates the tables in an empty database. @throws MalformedBytesError, APPLY_FAILED */
   constructor(connection: Connection, logId: string) {
@@ -99,6 +101,7 @@ export class OwnTables {
     this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums });
     this.journal.forgetTally();
+    this.#timerCount = undefined;
     this.#first = undefined;
   }
 
@@ -112,6 +115,7 @@ export class OwnTables {
   /** Called when rows of `keyedTables` have come or gone with their keys. */
   recount(): void {
     this.journal.recount();
+    this.#timerCount = undefined;
     this.#first = undefined;
   }
 
@@ -176,13 +180,23 @@ export class OwnTables {
     return {
       set: (timer) => {
         this.#first = undefined;
+        const known = connection.own('SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?');
+        if (this.#timerCount !== undefined && known.get(timer.key, timer.id) === undefined)
+          this.#timerCount += 1;
         connection
           .own('REPLACE INTO _kommander_timers VALUES (?, ?, ?, ?)')
           .run(timer.key, timer.id, timer.dueMs, JSON.stringify(timer));
       },
       delete: (key, id) => {
         this.#first = undefined;
-        connection.own('DELETE FROM _kommander_timers WHERE key = ? AND id = ?').run(key, id);
+        const sql = 'DELETE FROM _kommander_timers WHERE key = ? AND id = ?';
+        const { changes } = connection.own(sql).run(key, id);
+        if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
+      },
+      count: () => {
+        const sql = 'SELECT count(*) AS count FROM _kommander_timers';
+        this.#timerCount ??= connection.own(sql).get()?.count as number;
+        return this.#timerCount;
       },
       first: () => {
         // The node still asks for the agenda of a replica that has stopped.

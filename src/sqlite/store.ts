@@ -105,6 +105,10 @@ export class SqliteStore implements ServiceStore {
     return this.#found()?.connection.sums.reduce((sum, each) => (sum + each) | 0, 0) ?? 0;
   }
 
+  get fileBytes(): number | undefined {
+    return this.#found()?.log.usedBytes();
+  }
+
   get misfitCount(): number {
     return this.#found()?.connection.misfitCount ?? 0;
   }

@@ -41,6 +41,7 @@ export function watchedTables(
       set: (timer) => writing(() => timers.set(timer)),
       delete: (key, id) => writing(() => timers.delete(key, id)),
       first: () => reading(() => timers.first()),
+      count: () => reading(() => timers.count()),
       all: () => iterating(timers.all()),
     },
     journal: {

@@ -14,7 +14,7 @@ import type {
 import type { EventMethods } from '../node/shared/api/events.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
 import type { ChangesById } from '../node/shared/api/map.ts';
-import type { DurationName } from '../node/shared/api/metrics.ts';
+import type { DurationName, OperationMeter } from '../node/shared/api/metrics.ts';
 import type { KommanderNode, NodeEvents } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { RoutedAnswer } from '../node/shared/api/routing.ts';
@@ -138,6 +138,7 @@ export interface ThreadHandlers {
   endHold(holdId: number): void;
   listen(name: keyof NodeEvents, isWanted: boolean): void;
   wantDurations(isWanted: boolean): void;
+  serviceMeters(meters: OperationMeter[]): void;
   applyBug(bug: ApplyBug): void;
   storeTrouble(id: PartitionId, trouble: StoreTrouble | undefined): void;
   discovered(nodes: readonly DiscoveredNode[]): void;

@@ -39,6 +39,7 @@ export type {
   PartitionOverview,
   RangeChangeReport,
   ReplicaReport,
+  ServiceOverview,
   StateReport,
 } from './api/diagnosis.ts';
 export type { ConsumeOptions, EventMethods, SubscribeOptions } from './api/events.ts';
@@ -55,9 +56,11 @@ export type { MemoryLimit, MemoryStatus, StateSize } from './api/memory.ts';
 export type {
   CallCounts,
   DurationName,
+  Histogram,
   MetersJson,
   Metric,
   MetricPoint,
+  OperationMeter,
 } from './api/metrics.ts';
 export type {
   ClusterMember,
@@ -269,6 +272,7 @@ export {
 } from './state-stream.ts';
 export { bucketBoundsMs } from './telemetry/histogram.ts';
 export { metersJson } from './telemetry/meters.ts';
+export { type Metering, metered } from './telemetry/operations.ts';
 export {
   errorTypeOf,
   newTelemetry,

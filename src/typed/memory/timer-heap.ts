@@ -52,6 +52,10 @@ export class TimerHeap implements TimerTable {
     return this.heap[0];
   }
 
+  count(): number {
+    return this.heap.length;
+  }
+
   all(): Iterable<Timer> {
     return this.heap.slice();
   }

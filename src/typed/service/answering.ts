@@ -1,6 +1,7 @@
 // Answers a query from one replica's state, with the code of the partition's version.
 
 import { types } from 'node:util';
+import { stampMsFor } from '../../base/log-time.ts';
 import { watch } from '../../base/thenables.ts';
 import type { Operation } from '../commands/operations.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
@@ -41,11 +42,22 @@ const ownQueries = new Map<string, OwnQuery>([
 export interface Troubles {
   readonly backlogs: readonly Backlog[];
   readonly failedTimer: FailedTimer | undefined;
+  readonly timerCount: number;
+  /** When the first timer is due, by the clock of the nodes. */
+  readonly dueMs: number | undefined;
+  readonly stateBytes: number | undefined;
 }
 
 function troublesOf({ store, versions, failedTimers }: Replica): Troubles {
   const version = versionAt(versions, store.header.version || versions.newest.number);
-  return { backlogs: backlogsOf(store, version), failedTimer: failedTimers.last };
+  const first = store.timers.first();
+  return {
+    backlogs: backlogsOf(store, version),
+    failedTimer: failedTimers.last,
+    timerCount: store.timers.count(),
+    dueMs: first && (stampMsFor(store.header, first.dueMs) || first.dueMs),
+    stateBytes: store.fileBytes,
+  };
 }
 
 /** Throws what the query throws, or that there is no such query. */

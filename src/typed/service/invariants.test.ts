@@ -24,7 +24,13 @@ function soundStore() {
   header.marks.lastPosition = 3;
   addConsumer(header.marks, consumer('mails'));
   const pending = [timer('one', 5), timer('two', 7)];
-  const timers: TimerTable = { set() {}, delete() {}, first: () => pending[0], all: () => pending };
+  const timers: TimerTable = {
+    set() {},
+    delete() {},
+    count: () => 0,
+    first: () => pending[0],
+    all: () => pending,
+  };
   return { header, journal: new JournalList([record(2), record(3)]), timers, pending };
 }
 

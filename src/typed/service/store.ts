@@ -25,6 +25,7 @@ export interface TimerTable {
   delete(key: string, id: string): void;
   /** The first timer by time, key and id. */
   first(): Timer | undefined;
+  count(): number;
   /** For a switch. The caller may replace or delete the timer that it has just got. */
   all(): Iterable<Timer>;
 }
@@ -83,6 +84,8 @@ export interface ServiceStore {
   readonly splitObstacle?: string | undefined;
   /** The sum of the hashes of all changed rows, if the store keeps one. */
   readonly changeSum?: number;
+  /** The bytes in use, if the state is in a file. */
+  readonly fileBytes?: number | undefined;
   /** Grows with every statement that cannot be prepared. */
   readonly misfitCount?: number;
   /** Applies one batch. `outcomeOf` throws only what must stop the replica. */

@@ -23,6 +23,7 @@ import type { EventHub } from '../../node/shared/events.ts';
 import { factoryOf } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
+import type { Metering } from '../../node/shared/telemetry/operations.ts';
 import { aborted } from '../../node/shared/wait.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -46,6 +47,9 @@ export interface Parts {
   readonly machines: Machines;
   readonly events: EventHub;
   readonly telemetry: Telemetry;
+  readonly metering: Metering;
+  /** Gives the node's thread what `metering` has counted. */
+  readonly sendMeters: () => void;
   readonly close: () => Promise<void>;
 }
 
@@ -125,7 +129,10 @@ export function nodeProxy(parts: Parts): KommanderNode {
       return view.get('partitionMap');
     },
     status: (page) => view.status(page),
-    metrics: () => view.get('metrics'),
+    metrics() {
+      parts.sendMeters();
+      return view.get('metrics');
+    },
     report: () => view.get('report'),
 
     on(name, listener) {
@@ -164,6 +171,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
     onClose: new Set(),
+    metering: parts.metering,
     awaitEntry: (...given) => thread.call('awaitEntry', given),
     keysOf: keysByMachine({
       settings,

@@ -52,7 +52,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
 
   const view = new View(thread, picture);
   const observation = openTelemetry(settings, thread, view);
-  const { telemetry } = observation;
+  const { telemetry, metering, sendMeters } = observation;
   channel.serve<Later>({
     mapChanged() {
       view.isMapStale = true;
@@ -73,6 +73,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const close = (): Promise<void> => {
     closing ??= (async () => {
       try {
+        sendMeters();
         await closeThread({ thread, view }, options);
       } finally {
         observation.close();
@@ -82,7 +83,17 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     })();
     return closing;
   };
-  return nodeProxy({ settings, thread, view, machines, events, telemetry, close });
+  return nodeProxy({
+    settings,
+    thread,
+    view,
+    machines,
+    events,
+    telemetry,
+    metering,
+    sendMeters,
+    close,
+  });
 }
 
 async function closeThread(

@@ -1,9 +1,10 @@
 // OpenTelemetry stays in the application's thread, where its providers and the caller's context
-// are.
+// are. So do the handles of services, whose meters the node's thread gets at every tick.
 
 import { followProvidersWith, leaveProviders } from '../../node/services/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
+import type { Metering } from '../../node/shared/telemetry/operations.ts';
 import { newTelemetry } from '../../node/shared/telemetry/probes.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Thread } from './thread.ts';
@@ -11,17 +12,30 @@ import type { View } from './view.ts';
 
 export interface OpenTelemetry {
   readonly telemetry: Telemetry;
+  readonly metering: Metering;
+  readonly sendMeters: () => void;
   close(): void;
 }
 
 /** Looks for new providers at every tick, as a node does. */
 export function openTelemetry(settings: NodeSettings, thread: Thread, view: View): OpenTelemetry {
-  const { telemetry } = newTelemetry();
+  const { telemetry, meters } = newTelemetry();
   const observed = { settings, observe: settings.logger, telemetry, node: { tickCount: 0 } };
+  let sentCount = 0;
+  const sendMeters = (): void => {
+    const { services = [] } = meters;
+    const count = services
+      .flatMap(({ outcomes }) => Object.values(outcomes))
+      .reduce((sum, each) => sum + each, services.length);
+    if (count !== sentCount && thread.endedBy === undefined)
+      thread.channel.tell('serviceMeters', services);
+    sentCount = count;
+  };
   let timer: Timer;
   const tick = (): void => {
     const { instruments } = telemetry;
     observed.node.tickCount += 1;
+    sendMeters();
     followProvidersWith(observed, () => view.get('metrics'));
     if (telemetry.instruments !== instruments)
       thread.channel.tell('wantDurations', telemetry.instruments !== undefined);
@@ -30,6 +44,8 @@ export function openTelemetry(settings: NodeSettings, thread: Thread, view: View
   tick();
   return {
     telemetry,
+    metering: { ...observed, meters },
+    sendMeters,
     close() {
       timer.cancel();
       leaveProviders(observed);

@@ -81,6 +81,9 @@ async function open(): Promise<Picture> {
       picture: () => pictureOf(host, node),
       listen: (name, isWanted) => notices.listen(host, name, isWanted),
       wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
+      serviceMeters(meters) {
+        host.meters.services = meters;
+      },
     },
   );
   // Registers the application's listeners again, behind those of `newsHandlers`, so that they find

@@ -43,7 +43,9 @@ export class Notices {
 
   wantDurations({ telemetry }: Host, isWanted: boolean): void {
     const record: Instruments['record'] = (name, durationMs) => {
-      if (this.#lines.tryAdd('log')) this.#channel.tell('duration', name, durationMs);
+      // The calls of services are timed in the application's thread.
+      if (name !== 'call' && this.#lines.tryAdd('log'))
+        this.#channel.tell('duration', name, durationMs);
     };
     telemetry.instruments = isWanted ? { record, close() {} } : undefined;
   }

@@ -19,6 +19,7 @@ import type { Facts, ServiceReport, StoreReport } from './facts.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
 import { serviceReports, servicesTopic, watchServices } from './service-report.ts';
+import { latestReports } from './service-rules.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
 import { storeReports, storesTopic } from './store-rules.ts';
 import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
@@ -78,6 +79,10 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     ...nodeReport(services),
     ...noteSizes(stateReport(services, Number.POSITIVE_INFINITY)),
   };
+  for (const report of serviceReports(services)) serviceFacts.push(report);
+  // Only the service knows the size of a state in SQLite.
+  for (const { partitionId: id, stateBytes } of latestReports(serviceFacts))
+    if (stateBytes !== undefined) stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
   const absent = peers.filter((peer) => !reports.has(peer));
   return {
     own,
@@ -89,7 +94,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     stores: stores.set(own.nodeId, storeReports(services)),
     stateSizes,
     versions,
-    services: [...serviceFacts, ...serviceReports(services)],
+    services: serviceFacts,
     ...machineFacts(services),
   };
 }

@@ -34,6 +34,7 @@ export interface ServiceReport extends Troubles {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
   readonly machine: string;
+  readonly version: number;
 }
 
 export interface Facts {

@@ -23,6 +23,7 @@ import { explainPartition } from './answers.ts';
 import { collectFacts, ownFacts } from './collecting.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { findingsAbout, findingsOf, shortened, wholeFindingsOf } from './rules.ts';
+import { serviceRows } from './service-rows.ts';
 import { versionsById } from './version-rules.ts';
 
 export function diagnosisMethods(services: Services): DiagnosisMethods {
@@ -62,6 +63,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
       const findings = wholeFindingsOf(facts);
       const named = findingIndexesById(findings);
+      const rows = serviceRows(facts);
       return {
         nodeId,
         clusterId: clusterIdOf(services.cluster.genesis),
@@ -74,6 +76,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
           ...(named.has(id) && { findingIndexes: named.get(id) }),
           stateBytes: facts.stateSizes?.get(id),
         })),
+        ...(rows.length > 0 && { services: rows }),
       };
     },
     report: () => ownReport(services),

@@ -14,6 +14,7 @@ import {
   machineNameOf,
   observeMassEvent,
   type Partition,
+  stateBytesOf,
 } from '../../replica/index.ts';
 import type { Services } from '../state/context.ts';
 import type { ServiceHistory } from '../state/diagnosis.ts';
@@ -98,12 +99,19 @@ function nameOf({ cluster, replicas }: Services, partition: Partition): string {
   return machineField(cluster.map, partition.id).machine ?? machineNameOf(replicas, partition);
 }
 
-/** As of the last look. Replicas without consumers or failed timers are left out. */
+/** As of the last look. */
 export function serviceReports(services: Services): ServiceReport[] {
   return [...services.history.services].flatMap(([partitionId, { troubles, index }]) => {
     const partition = services.replicas.partitions.get(partitionId);
-    if (partition === undefined || !(troubles?.backlogs.length || troubles?.failedTimer)) return [];
-    return { ...troubles, partitionId, index, machine: nameOf(services, partition) };
+    if (partition === undefined || troubles === undefined) return [];
+    return {
+      ...troubles,
+      partitionId,
+      index,
+      machine: nameOf(services, partition),
+      version: partition.versioning?.agenda.version ?? 0,
+      stateBytes: troubles.stateBytes ?? stateBytesOf(services.replicas, partition),
+    };
   });
 }
 
@@ -115,6 +123,10 @@ export const servicesTopic: Topic<void, readonly ServiceReport[], Services> = {
       partitionId: whole,
       index: whole,
       machine: text,
+      version: whole,
+      timerCount: whole,
+      dueMs: optional(whole),
+      stateBytes: optional(whole),
       backlogs: list(
         record<Backlog>({
           name: text,

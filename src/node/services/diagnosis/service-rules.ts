@@ -41,12 +41,16 @@ export function consumersIn(reports: readonly ServiceReport[]): ConsumerFacts[] 
   );
 }
 
+/** One report for each partition: the replica that has applied most knows best. */
+export function latestReports(reports: readonly ServiceReport[]): ServiceReport[] {
+  const sorted = reports.toSorted((one, other) => one.index - other.index);
+  return [...new Map(sorted.map((report) => [report.partitionId, report])).values()];
+}
+
 export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Finding[] {
-  // The replica that has applied most knows best.
   const sorted = services.toSorted((one, other) => one.index - other.index);
-  const latest = [...new Map(sorted.map((report) => [report.partitionId, report])).values()];
   return [
-    ...consumersIn(latest).flatMap((consumer) => [
+    ...consumersIn(latestReports(sorted)).flatMap((consumer) => [
       ...lagFindings(consumer, wallMs),
       ...failedFindings(consumer),
     ]),

@@ -2,7 +2,7 @@
 // the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Finding, Metric } from '../../shared/index.ts';
+import type { Finding, Histogram, Metric, MetricPoint } from '../../shared/index.ts';
 import { bucketBoundsMs } from '../../shared/index.ts';
 import { ownReport } from '../diagnosis/methods.ts';
 import type { Services } from '../state/context.ts';
@@ -38,13 +38,21 @@ function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Me
   return { ...described, points };
 }
 
-function histogramOf(services: Services, { duration, ...described }: HistogramRow): Metric {
-  const { counts, sumMs } = services.meters.durations[duration];
-  let count = 0;
-  const buckets = counts.map((own, at) => {
-    count += own;
-    return { bound: bucketBoundsSeconds[at] ?? Number.POSITIVE_INFINITY, count };
-  });
-  const attributes = { 'node.id': services.settings.nodeId };
-  return { ...described, points: [{ attributes, value: sumMs / 1_000, buckets }] };
+function histogramOf({ meters, settings }: Services, row: HistogramRow): Metric {
+  const { duration, labels: _, ...described } = row;
+  const pointOf = ({ counts, sumMs }: Histogram, labels?: object): MetricPoint => {
+    let count = 0;
+    const buckets = counts.map((own, at) => {
+      count += own;
+      return { bound: bucketBoundsSeconds[at] ?? Number.POSITIVE_INFINITY, count };
+    });
+    return { attributes: { 'node.id': settings.nodeId, ...labels }, value: sumMs / 1_000, buckets };
+  };
+  const points =
+    duration === 'call'
+      ? (meters.services ?? []).map(({ machine, name, duration: own }) =>
+          pointOf(own, { machine, name }),
+        )
+      : [pointOf(meters.durations[duration])];
+  return { ...described, points };
 }

@@ -4,9 +4,9 @@
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { DurationName, Instruments, Metric, MetricPoint } from '../../shared/index.ts';
+import type { Instruments, Metric, MetricPoint } from '../../shared/index.ts';
 import { bucketBoundsSeconds } from './collecting.ts';
-import { metricTable } from './table.ts';
+import { type HistogramRow, metricTable } from './table.ts';
 
 export const heldDurationsMax = 256;
 
@@ -15,7 +15,7 @@ export function openInstruments(
   meter: Meter,
   metrics: () => Metric[],
 ): Instruments {
-  const histograms = new Map<DurationName, Histogram>();
+  const histograms = new Map<HistogramRow['duration'], Histogram>();
   const observables = new Map<string, Observable>();
   const advice = { explicitBucketBoundaries: [...bucketBoundsSeconds] };
   for (const row of metricTable) {
@@ -27,10 +27,10 @@ export function openInstruments(
     else observables.set(name, meter.createObservableGauge(name, { unit, description }));
   }
   const attributes = { 'node.id': nodeId };
-  const held: { readonly name: DurationName; readonly durationMs: number }[] = [];
+  const held: Parameters<Instruments['record']>[] = [];
   const flush = (): void => {
-    for (const { name, durationMs } of held.splice(0))
-      histograms.get(name)?.record(durationMs / 1_000, attributes);
+    for (const [name, durationMs, labels] of held.splice(0))
+      histograms.get(name)?.record(durationMs / 1_000, { ...attributes, ...labels });
   };
   const observe = observerOf(metrics, observables);
   const collect = (result: BatchObservableResult): void => {
@@ -39,8 +39,8 @@ export function openInstruments(
   };
   meter.addBatchObservableCallback(collect, [...observables.values()]);
   return {
-    record(name, durationMs) {
-      if (held.push({ name, durationMs }) >= heldDurationsMax) flush();
+    record(...given) {
+      if (held.push(given) >= heldDurationsMax) flush();
     },
     close() {
       flush();

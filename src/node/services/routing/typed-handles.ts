@@ -20,6 +20,7 @@ import { partitionMoved } from '../../replica/index.ts';
 import type {
   CommitResult,
   KommanderNode,
+  Metering,
   ReadOptions,
   Route,
   TypedPartition,
@@ -49,6 +50,7 @@ export interface Owner {
   readonly timing: Timing;
   /** Called when the node has closed, after which its timers may never fire. */
   readonly onClose: Set<() => void>;
+  readonly metering: Metering;
   /** Waits until some replica has applied this entry. @throws as `entries` */
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;
   /** @throws INVALID_ARGUMENT this node was not given the machine */

@@ -96,6 +96,36 @@ export interface ClusterOverview {
   /** All members, also those that gave no report. */
   readonly nodes: readonly NodeOverview[];
   readonly partitions: readonly PartitionOverview[];
+  /** Absent if there are none. Their calls are in the `meters` of each node's report. */
+  readonly services?: readonly ServiceOverview[];
+}
+
+/** A service in all its partitions, each as its most advanced replica reports it. */
+export interface ServiceOverview {
+  /** Its name in the option `machines`, or `stateMachine`. */
+  readonly machine: string;
+  /** Several during a switch, and none before the first command. */
+  readonly versions: readonly number[];
+  readonly partitionCount: number;
+  /** The partitions that have had commands, but are missing from the figures below. */
+  readonly unreportedCount: number;
+  readonly stateBytes: number;
+  readonly timers: {
+    readonly count: number;
+    /** Until the first one is due; negative if it is late. */
+    readonly dueInMs: number | undefined;
+    /** Those whose commands have thrown since the start of the reporting nodes. */
+    readonly failedCount: number;
+  };
+  readonly consumers: readonly {
+    readonly name: string;
+    /** The age of the oldest event that it has not read. */
+    readonly delayMs: number;
+    /** The largest share of a journal that it has not read. */
+    readonly fullness: number;
+    readonly failedCount: number;
+    readonly trouble: 'stuck' | 'blocking' | 'overtaken' | undefined;
+  }[];
 }
 
 export interface NodeOverview {

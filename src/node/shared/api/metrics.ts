@@ -50,6 +50,21 @@ export interface Meters {
   leaderChanges: number;
   /** Commands at which a typed machine's `apply` has met a bug. */
   applyBugs: number;
+  /** The calls through the handles of `service`. Earlier releases do not count them. */
+  services?: OperationMeter[];
+}
+
+/** The calls of one command or query that have ended on one node. */
+export interface OperationMeter {
+  readonly machine: string;
+  readonly name: string;
+  /**
+   * `refused`: by the schema or the service. `bug`: the command has thrown a TypeError or the like.
+   * `failed`: anything else, such as a time-out.
+   */
+  readonly outcomes: Record<'succeeded' | 'refused' | 'bug' | 'failed', number>;
+  /** Of the calls that the service has answered. Under load, of a sample. */
+  readonly duration: Histogram;
 }
 
 export type DurationName = 'write' | 'read' | 'sync' | 'timerDelay';

@@ -29,7 +29,8 @@ export interface Sampler {
 
 /** A node's instruments at a meter provider of OpenTelemetry. */
 export interface Instruments {
-  record(name: DurationName, durationMs: number): void;
+  /** `call` is that of a service, whose labels name it. */
+  record(name: DurationName | 'call', durationMs: number, labels?: object): void;
   close(): void;
 }
 

@@ -1,0 +1,79 @@
+// The calls of services, summed over the nodes that have taken them. Counts are those since each
+// node's start; rates and times are those of the last minute that the page has seen.
+
+import type { ClusterOverview, NodeReport } from '../index.ts';
+import { quantileIn, sum } from './history.ts';
+
+const recentMs = 60_000;
+
+type Meter = NonNullable<NodeReport['meters']['services']>[number];
+
+export interface CallRow extends Readonly<Meter['outcomes']> {
+  readonly machine: string;
+  readonly name: string;
+  readonly count: number;
+  /** These three are undefined until they are measured. */
+  readonly perSecond: number | undefined;
+  readonly medianMs: number | undefined;
+  readonly tailMs: number | undefined;
+}
+
+/** Adds the reports of an answer to those of the last minute, which stay in their order. */
+export function withReports(
+  recent: readonly NodeReport[],
+  { nodes }: ClusterOverview,
+): readonly NodeReport[] {
+  return nodes.flatMap(({ nodeId, report }) => {
+    const own = recent.filter((each) => each.nodeId === nodeId);
+    if (report === undefined) return own;
+    // After a restart, the node counts anew.
+    if (own.some(({ uptimeMs }) => uptimeMs > report.uptimeMs)) return [report];
+    return [...own.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs), report];
+  });
+}
+
+export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOverview): CallRow[] {
+  const keyOf = ({ machine, name }: Meter): string => `${machine} ${name}`;
+  const parts = nodes.flatMap(({ nodeId, report }) => {
+    if (report === undefined) return [];
+    const first = recent.find((each) => each.nodeId === nodeId) ?? report;
+    const earlier = new Map(first.meters.services?.map((meter) => [keyOf(meter), meter]));
+    const spanMs = report.uptimeMs - first.uptimeMs;
+    const { services = [], bucketBoundsMs } = report.meters;
+    return services.map((to) => ({ to, from: earlier.get(keyOf(to)), spanMs, bucketBoundsMs }));
+  });
+  return [...Map.groupBy(parts, ({ to }) => keyOf(to)).values()].map((own) => {
+    const [
+      {
+        to: { machine, name, duration },
+        bucketBoundsMs,
+      },
+    ] = own as [(typeof own)[number]];
+    const total = (outcome: keyof Meter['outcomes']): number =>
+      sum(own.map(({ to }) => to.outcomes[outcome]));
+    const timedIn = (meter: Meter | undefined, at: number): number =>
+      meter?.duration.counts[at] ?? 0;
+    const counts = duration.counts.map((_, at) =>
+      sum(own.map(({ from, to }) => timedIn(to, at) - timedIn(from, at))),
+    );
+    const rates = own
+      .filter(({ spanMs }) => spanMs > 0)
+      .map(({ from, to, spanMs }) => (1_000 * (countOf(to) - countOf(from))) / spanMs);
+    return {
+      machine,
+      name,
+      count: sum(own.map(({ to }) => countOf(to))),
+      succeeded: total('succeeded'),
+      refused: total('refused'),
+      bug: total('bug'),
+      failed: total('failed'),
+      perSecond: rates.length > 0 ? sum(rates) : undefined,
+      medianMs: quantileIn(counts, bucketBoundsMs, 0.5),
+      tailMs: quantileIn(counts, bucketBoundsMs, 0.99),
+    };
+  });
+}
+
+function countOf(meter: Meter | undefined): number {
+  return sum(Object.values(meter?.outcomes ?? {}));
+}

@@ -1,0 +1,52 @@
+// The services in the overview of a cluster, from the reports of their replicas.
+
+import type { ServiceOverview } from '../../shared/index.ts';
+import type { Facts } from './facts.ts';
+import { consumersIn, delayMsOf, latestReports, stageOf } from './service-rules.ts';
+
+const worstFirst = ['overtaken', 'blocking', 'stuck'] as const;
+
+export function serviceRows({
+  own: { wallMs },
+  versions = [],
+  services = [],
+}: Facts): ServiceOverview[] {
+  const byMachine = Map.groupBy(latestReports(services), ({ machine }) => machine);
+  return versions
+    .filter(({ isBuiltIn }) => !isBuiltIn)
+    .map(({ machine, versions: groups }) => {
+      const reports = byMachine.get(machine) ?? [];
+      const begun = groups.filter(({ version }) => version > 0);
+      const begunCount = sum(begun, ({ partitionIds }) => partitionIds.length);
+      const firstMs = -largest(reports, ({ dueMs = Infinity }) => -dueMs);
+      return {
+        machine,
+        versions: begun.map(({ version }) => version),
+        partitionCount: sum(groups, ({ partitionIds }) => partitionIds.length),
+        unreportedCount: Math.max(0, begunCount - reports.length),
+        stateBytes: sum(reports, ({ stateBytes = 0 }) => stateBytes),
+        timers: {
+          count: sum(reports, ({ timerCount }) => timerCount),
+          dueInMs: Number.isFinite(firstMs) ? firstMs - wallMs : undefined,
+          failedCount: sum(reports, ({ failedTimer }) => failedTimer?.count ?? 0),
+        },
+        consumers: consumersIn(reports).map(({ name, parts }) => ({
+          name,
+          delayMs: largest(parts, (part) => delayMsOf(part, wallMs)),
+          fullness: largest(parts, ({ fullness }) => fullness),
+          failedCount: sum(parts, ({ failedCount }) => failedCount),
+          trouble: worstFirst.find((stage) =>
+            parts.some((part) => stageOf(part, wallMs) === stage),
+          ),
+        })),
+      };
+    });
+}
+
+function sum<Item>(items: readonly Item[], measure: (item: Item) => number): number {
+  return items.reduce((total, item) => total + measure(item), 0);
+}
+
+function largest<Item>(items: readonly Item[], measure: (item: Item) => number): number {
+  return items.reduce((most, item) => Math.max(most, measure(item)), -Infinity);
+}
