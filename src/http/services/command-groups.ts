@@ -5,6 +5,7 @@
 
 import { clientKeyPrefix } from '../../base/client-keys.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { clientError } from '../../base/http-errors.ts';
 import type { Rule } from '../../base/option-table.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { batchLimits } from '../../client/protocol/batch.ts';
@@ -27,7 +28,7 @@ import type { Caller } from '../caller.ts';
 import { checkFields, type Fields, onceRules } from '../fields.ts';
 import { onceOptions } from '../idempotency.ts';
 import { type Admitted, admitCall, type ServedService } from './access.ts';
-import { givenIn, verdictOf } from './running.ts';
+import { countOutcome, givenIn, verdictOf } from './running.ts';
 
 const { operationsMax } = batchLimits;
 const isTexts = (call: unknown): boolean =>
@@ -104,7 +105,16 @@ export async function writeGroup(
     written += `${at} ${name} ${input}\n`;
   }
   if (entries.length === 0) throw prepared[0] as KommanderError;
-  const commit = await writeEntries(writing, entries, written);
+  const methods = group.calls.flatMap(([name], at) =>
+    prepared[at] instanceof KommanderError ? [] : (service.methods.get(name) ?? []),
+  );
+  const startsMs = methods.map(({ counter }) => counter.begin());
+  const commit = await writeEntries(writing, entries, written).catch((error: unknown) => {
+    for (const { counter } of methods) counter.end(undefined, clientError(error));
+    throw error;
+  });
+  for (const [at, method] of commit === undefined ? [] : methods.entries())
+    countOutcome(method, startsMs[at], (commit?.result as unknown[] | undefined)?.[at]);
   const outcomes = (commit?.result as unknown[] | undefined)?.values();
   const result = prepared.map((entry): Verdict | null =>
     commit === undefined || entry instanceof KommanderError

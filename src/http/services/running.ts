@@ -24,7 +24,19 @@ export function runCommand(admitted: Admitted, once: WriteOptions): Promise<Rout
     checkDraw: (draw) => checkAdmitted({ ...admitted, input: draw.input, key: draw.key }),
   };
   const options = { timeoutMs: writeTimeoutMs, ...scopedOptions(caller, key, once) };
-  return writeParsed(method, given, input, options) as Promise<RoutedCommit>;
+  const startMs = method.counter.begin();
+  return (writeParsed(method, given, input, options) as Promise<RoutedCommit>).then((commit) => {
+    countOutcome(method, startMs, commit.result);
+    return commit;
+  }, method.counter.fail);
+}
+
+export function countOutcome(
+  { counter }: Admitted['method'],
+  startMs: number | undefined,
+  outcome: unknown,
+): void {
+  counter.end(startMs, outcome instanceof Failure ? outcome.error : undefined);
 }
 
 /** @throws REQUEST_REFUSED, and as `read` */
@@ -33,7 +45,10 @@ export async function runQuery(
   options: ReadOptions,
 ): Promise<unknown> {
   try {
-    return await read(method, given, options, { value: input });
+    return await method.counter.counted(
+      method.counter.begin(),
+      read(method, given, options, { value: input }),
+    );
   } catch (error) {
     if (isKommanderError(error) || method.operation.options?.combine === undefined) throw error;
     throw queryFailed(`combine has thrown: ${reasonOf(error)}`);

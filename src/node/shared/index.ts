@@ -272,7 +272,7 @@ export {
 } from './state-stream.ts';
 export { bucketBoundsMs } from './telemetry/histogram.ts';
 export { metersJson } from './telemetry/meters.ts';
-export { type Metering, metered } from './telemetry/operations.ts';
+export { CallCounter, type Metering } from './telemetry/operations.ts';
 export {
   errorTypeOf,
   newTelemetry,

@@ -1,6 +1,6 @@
 // The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made
-// from it. The values of a label come from a closed list, or name members, machines or consumers:
-// never a key, and a partition only in the one series of the largest states.
+// from it. The values of a label come from a closed list, or name members, machines, commands or
+// consumers: never a key, and a partition only in the one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
@@ -10,6 +10,7 @@ import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Services } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
+import { callSeries, serviceSeries } from './service-series.ts';
 
 /** What is gathered once for all rows. */
 export interface Facts {
@@ -34,7 +35,7 @@ export interface ValueRow<Known = Facts> extends Described {
 
 export interface HistogramRow extends Described {
   readonly kind: 'histogram';
-  readonly duration: DurationName;
+  readonly duration: DurationName | 'call';
 }
 
 /** A server has this metric before it has a node. */
@@ -330,6 +331,64 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     description:
       'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, or returned what cannot be encoded, including those replayed at the start.',
     measure: ({ services }) => services.meters.applyBugs,
+  },
+  {
+    name: 'kommander.service.calls',
+    kind: 'counter',
+    unit: '{call}',
+    description:
+      'Commands and queries that were called on this node, by outcome: succeeded, refused, bug or failed. Beyond 128 names, a machine has the name _OTHER.',
+    labels: ['machine', 'name', 'outcome'],
+    measure: ({ services }) => callSeries(services),
+  },
+  {
+    name: 'kommander.service.call.duration',
+    kind: 'histogram',
+    unit: 's',
+    description: 'Time from such a call to its result or refusal. Under load, of a sample.',
+    labels: ['machine', 'name'],
+    duration: 'call',
+  },
+  {
+    name: 'kommander.service.version',
+    kind: 'gauge',
+    unit: '{version}',
+    description: 'The earliest version among the replicas on this node.',
+    labels: ['machine'],
+    measure: ({ services }) => serviceSeries(services, 'min', (it) => it.version),
+  },
+  {
+    name: 'kommander.service.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: 'Size of those replicas, in memory or in SQLite.',
+    labels: ['machine'],
+    measure: ({ services }) => serviceSeries(services, 'sum', (it) => it.stateBytes ?? 0),
+  },
+  {
+    name: 'kommander.service.timers',
+    kind: 'gauge',
+    unit: '{timer}',
+    description: 'Timers that are set in those replicas.',
+    labels: ['machine'],
+    measure: ({ services }) => serviceSeries(services, 'sum', (it) => it.timerCount),
+  },
+  {
+    name: 'kommander.service.timer.delay',
+    kind: 'gauge',
+    unit: 's',
+    description: 'For how long the first of them has been due.',
+    labels: ['machine'],
+    measure: ({ services, report: { wallMs } }) =>
+      serviceSeries(services, 'max', ({ dueMs = wallMs }) => Math.max(0, wallMs - dueMs) / 1_000),
+  },
+  {
+    name: 'kommander.service.failed_timers',
+    kind: 'gauge',
+    unit: '{timer}',
+    description: "Timers whose commands have thrown in those replicas since the node's start.",
+    labels: ['machine'],
+    measure: ({ services }) => serviceSeries(services, 'sum', (it) => it.failedTimer?.count ?? 0),
   },
   {
     name: 'kommander.consumer.delay',

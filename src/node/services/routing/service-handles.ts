@@ -27,7 +27,7 @@ import type {
   WaitOptions,
   WriteOptions,
 } from '../../shared/index.ts';
-import { checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
+import { CallCounter, checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
 import { CallTime } from './call-time.ts';
 import { type Draw, drawnForRepetition, isGivenKey } from './drawn-keys.ts';
 import { FirstCalls } from './first-calls.ts';
@@ -37,6 +37,7 @@ import { answerIn, type Owner } from './typed-handles.ts';
 /** One service on one node. */
 export interface ServiceAccess {
   readonly owner: Owner;
+  readonly machine: object;
   readonly keys: MachineKeys;
   readonly versions: Versions;
   /** The version that each partition was last seen in. No partition goes back. */
@@ -51,6 +52,7 @@ export interface Method {
   readonly operation: Operation;
   /** From this version on, the input of the newest version fits. */
   readonly sameSince: number;
+  readonly counter: CallCounter;
   /** Makes the caller's result of a command's outcome, which may be a `Failure`. */
   readonly finish: (commit: CommitResult) => unknown;
   /** Checks a command again whose schema has drawn another key than at first. */
@@ -73,6 +75,7 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
   const versions = versionsOf(definition);
   const access = {
     owner,
+    machine: machine as object,
     keys,
     versions,
     firstCalls: new FirstCalls(owner, keys, versions),
@@ -102,21 +105,27 @@ export function accessOf(handle: object): ServiceAccess {
 export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[] {
   return Array.from(access.versions.newest[kind], ([name, operation]) => {
     const since = sameSince(access.versions, kind, name);
-    return { access, kind, name, operation, sameSince: since, finish: resultIn };
+    const counter = new CallCounter(access.owner.metering, access.machine, name);
+    return { access, kind, name, operation, counter, sameSince: since, finish: resultIn };
   });
 }
 
 function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
   const commands = methodsOf(access, 'commands').map((method) => {
-    const call = (given: unknown, options?: CallOptions) => write(method, given, options);
+    const call = (given: unknown, options?: CallOptions) =>
+      method.counter.counted(method.counter.begin(), write(method, given, options));
     const attempt: typeof call = (given, options) => attempted(call(given, options));
     return [method.name, Object.assign(call, { attempt })];
   });
   const queries = methodsOf(access, 'queries').map((method) => [
     method.name,
-    Object.assign((given: unknown, options?: ReadOptions) => read(method, given, options), {
-      live: liveOf(method),
-    }),
+    Object.assign(
+      (given: unknown, options?: ReadOptions) =>
+        method.counter.counted(method.counter.begin(), read(method, given, options)),
+      {
+        live: liveOf(method),
+      },
+    ),
   ]);
   return Object.freeze(Object.fromEntries([...commands, ...queries]) as object);
 }

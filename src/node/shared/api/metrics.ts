@@ -50,7 +50,7 @@ export interface Meters {
   leaderChanges: number;
   /** Commands at which a typed machine's `apply` has met a bug. */
   applyBugs: number;
-  /** The calls through the handles of `service`. Earlier releases do not count them. */
+  /** The calls of services, through handles and the HTTP port. Earlier releases do not count them. */
   services?: OperationMeter[];
 }
 
@@ -59,8 +59,8 @@ export interface OperationMeter {
   readonly machine: string;
   readonly name: string;
   /**
-   * `refused`: by the schema or the service. `bug`: the command has thrown a TypeError or the like.
-   * `failed`: anything else, such as a time-out.
+   * `bug`: the command has thrown a TypeError or the like. `failed`: the service has not answered,
+   * as after a time-out. What the HTTP port does not admit is not counted.
    */
   readonly outcomes: Record<'succeeded' | 'refused' | 'bug' | 'failed', number>;
   /** Of the calls that the service has answered. Under load, of a sample. */

@@ -2,7 +2,7 @@
 // `probes.ts`, all are counted and under load a sample is timed, but each name has its own sample,
 // so that a rare command is timed beside a frequent one.
 
-import { isKommanderError } from '../../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import type { OperationMeter } from '../api/metrics.ts';
 import type { Observed, Shared } from '../context.ts';
 import { nameOfMachine } from '../machine-options.ts';
@@ -17,49 +17,65 @@ type Outcome = keyof OperationMeter['outcomes'];
 /** The further names of each machine share the meter `_OTHER`. */
 export const meteredNamesMax = 128;
 
-/** Wraps a method of a service's handle. `call` must not throw. */
-export function metered<Options>(
-  metering: Metering,
-  { machine, name }: { readonly machine: object; readonly name: string },
-  call: (given: unknown, options?: Options) => Promise<unknown>,
-): typeof call {
-  const { settings, telemetry, node } = metering;
-  const meter = meterOf(metering, nameOfMachine(settings, machine) ?? 'stateMachine', name);
-  const { outcomes, duration } = meter;
-  const labels = { machine: meter.machine, name: meter.name };
-  const succeed = (result: unknown): unknown => {
-    outcomes.succeeded += 1;
+/** What a meter needs of an error. The `Failure` of a command has it too. */
+type Fault = Pick<KommanderError, 'code' | 'details'>;
+
+/** Counts into the `OperationMeter` of one command or query. */
+export class CallCounter {
+  readonly #metering: Metering;
+  readonly #meter: OperationMeter;
+  #tickCount = 0;
+  /** Calls that have begun in that tick. */
+  #callCount = 0;
+
+  constructor(metering: Metering, machine: object, name: string) {
+    this.#metering = metering;
+    this.#meter = meterOf(
+      metering,
+      nameOfMachine(metering.settings, machine) ?? 'stateMachine',
+      name,
+    );
+  }
+
+  /** @returns the time, if this call is timed */
+  begin(): number | undefined {
+    const { node, settings } = this.#metering;
+    const count = node.tickCount === this.#tickCount ? this.#callCount + 1 : 1;
+    this.#callCount = count;
+    this.#tickCount = node.tickCount;
+    const isTimed = count <= timedPerTick || count % timedStride === 0;
+    return isTimed ? settings.clock.monotonicMs() : undefined;
+  }
+
+  /** Counts a call that the service has answered, or else that has ended with an error. */
+  end(startMs: number | undefined, fault?: Fault): void {
+    const { outcomes, duration, machine, name } = this.#meter;
+    if (fault === undefined) outcomes.succeeded += 1;
+    else outcomes[outcomeOf(fault)] += 1;
+    if (startMs === undefined || (fault !== undefined && fault.code !== 'COMMAND_REFUSED')) return;
+    const durationMs = this.#metering.settings.clock.monotonicMs() - startMs;
+    addDuration(duration, durationMs);
+    this.#metering.telemetry.instruments?.record('call', durationMs, { machine, name });
+  }
+
+  /** Counts a call by its promise. The calls that are not timed share their two functions. */
+  counted<Result>(startMs: number | undefined, call: Promise<Result>): Promise<Result> {
+    if (startMs === undefined) return call.then(this.#succeed, this.fail);
+    return call.then(
+      (result) => this.#succeed(result, startMs),
+      (error: unknown) => this.fail(error, startMs),
+    );
+  }
+
+  readonly #succeed = <Result>(result: Result, startMs?: number): Result => {
+    this.end(startMs);
     return result;
   };
-  const fail = (error: unknown): never => {
-    outcomes[outcomeOf(error)] += 1;
+
+  /** Counts an error, and throws it. */
+  readonly fail = (error: unknown, startMs?: number): never => {
+    this.end(startMs, isKommanderError(error) ? error : { code: 'INTERNAL_ERROR', details: {} });
     throw error;
-  };
-  const timed: typeof call = (given, options) => {
-    const startMs = settings.clock.monotonicMs();
-    const end = (): void => {
-      const durationMs = settings.clock.monotonicMs() - startMs;
-      addDuration(duration, durationMs);
-      telemetry.instruments?.record('call', durationMs, labels);
-    };
-    return call(given, options).then(
-      (result) => {
-        end();
-        return succeed(result);
-      },
-      (error: unknown) => {
-        if (isKommanderError(error, 'COMMAND_REFUSED')) end();
-        return fail(error);
-      },
-    );
-  };
-  let tickCount = 0;
-  let callCount = 0;
-  return (given, options) => {
-    callCount = node.tickCount === tickCount ? callCount + 1 : 1;
-    tickCount = node.tickCount;
-    const isTimed = callCount <= timedPerTick || callCount % timedStride === 0;
-    return isTimed ? timed(given, options) : call(given, options).then(succeed, fail);
   };
 }
 
@@ -77,8 +93,7 @@ function meterOf({ meters }: Metering, machine: string, wanted: string): Operati
 
 const refusalCodes: readonly string[] = ['COMMAND_REFUSED', 'REQUEST_REFUSED', 'INVALID_ARGUMENT'];
 
-function outcomeOf(error: unknown): Outcome {
-  if (isKommanderError(error, 'COMMAND_FAILED'))
-    return error.details.bug === undefined ? 'refused' : 'bug';
-  return isKommanderError(error) && refusalCodes.includes(error.code) ? 'refused' : 'failed';
+function outcomeOf({ code, details }: Fault): Outcome {
+  if (code === 'COMMAND_FAILED') return details.bug === undefined ? 'refused' : 'bug';
+  return refusalCodes.includes(code) ? 'refused' : 'failed';
 }
