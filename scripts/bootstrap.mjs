@@ -3,7 +3,15 @@
 // talk goes to stderr: stdout belongs to the command.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -67,6 +75,34 @@ export function compile() {
   quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...packageProjects]);
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
+  includeDevalue();
+}
+
+const devalueFolder = path.join('client', 'protocol', 'devalue');
+
+/**
+ * Gives the client a copy of devalue. Pages without a bundler name the client's packages in an
+ * import map, and would stop loading if it needed one more.
+ */
+function includeDevalue() {
+  const from = path.join(root, 'node_modules/devalue');
+  const to = path.join(root, 'dist', devalueFolder);
+  mkdirSync(to, { recursive: true });
+  const sources = readdirSync(path.join(from, 'src')).filter((name) => /^[\w-]+\.js$/.test(name));
+  for (const file of ['LICENSE', ...sources.map((name) => `src/${name}`)])
+    writeIfChanged(path.join(to, path.basename(file)), readFileSync(path.join(from, file), 'utf8'));
+  const user = path.join(to, '../values.js');
+  writeIfChanged(user, readFileSync(user, 'utf8').replace("'devalue'", "'./devalue/index.js'"));
+}
+
+/**
+ * Another process may be loading the file.
+ *
+ * @param {string} file
+ * @param {string} text
+ */
+function writeIfChanged(file, text) {
+  if (!existsSync(file) || readFileSync(file, 'utf8') !== text) writeFileSync(file, text);
 }
 
 /**
@@ -81,7 +117,7 @@ function removeOrphans() {
       name === undefined
         ? /\.(?:map|html|css|svg)$/.test(file) && !existsSync(path.join(root, 'src', file))
         : !existsSync(path.join(root, 'src', `${name}.ts`));
-    if (isOrphan) rmSync(path.join(dist, file));
+    if (isOrphan && !file.startsWith(devalueFolder)) rmSync(path.join(dist, file));
   }
 }
 
