@@ -48,7 +48,7 @@ export const servedRows: Readonly<ServedRows> = {
     atLeast: { option: 'heartbeatTicks', times: 3 },
   },
   sessionMs: { min: 100, max: timerMsMax, byDefault: 300_000 },
-  sessionsMax: { min: 1, max: 1_000_000, byDefault: 100_000 },
+  sessionsMax: { min: 1, max: 1_000_000, byDefault: 1_000_000 },
   holdGeneration: { min: 1, max: ownGeneration, byDefault: ownGeneration },
   checkpointBytes: { min: 0, max: 1_099_511_627_776, byDefault: 67_108_864 },
   snapshotsFrom: { choices: ['leader', 'followers'], byDefault: 'leader' },

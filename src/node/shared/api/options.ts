@@ -190,8 +190,8 @@ export interface NodeOptions {
   readonly sessionMs?: number;
   /**
    * Idempotency keys in a partition above which its leader refuses new ones. `retry: true` has
-   * [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000. Default:
-   * 100,000.
+   * [room of its own](docs/internals/sessions-and-feeds.md#room). Each takes about 550 bytes of
+   * heap on every replica. Range: 1 to 1,000,000. Default: 1,000,000.
    */
   readonly sessionsMax?: number;
   /**
