@@ -195,6 +195,7 @@ export {
   typeText,
 } from './formats/payload.ts';
 export {
+  compactResult,
   jsonOf,
   type KeptResult,
   keptResult,

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError } from '../../../base/bytes.ts';
+import { servedRows } from '../../../base/node-limits.ts';
 import {
   decodeLedgerRequest,
   type LedgerEntry,
@@ -13,7 +14,7 @@ import {
 import { lostResult } from '../../shared/formats/results.ts';
 import { newApplying } from '../state/apply.ts';
 import { deliveredIndex, type Ledger, newLedger } from '../state/ledger.ts';
-import { absorb, decidedMax, enter, resultBytesMax } from './bookkeeping.ts';
+import { absorb, decidedMax, enter, ownResultBytes, resultBytesMax } from './bookkeeping.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
 
 const commands = [{ type: 'p', data: Uint8Array.of(0xff) }];
@@ -58,7 +59,8 @@ test('above the limit, the oldest decision is forgotten, also in a merge; many r
 
 test('above their budget, large old results go, and their receipts stay', () => {
   const ledger = add(newLedger(), write('small'));
-  for (const session of 'abcd') add(ledger, write(session), 'x'.repeat(resultBytesMax / 4));
+  for (const session of 'abcd')
+    add(ledger, write(session), 'x'.repeat(resultBytesMax / 4 + ownResultBytes));
   assert.deepEqual(
     [...ledger.writes.values()].map(({ results }) => results !== undefined),
     [true, false, false, true, true],
@@ -66,10 +68,20 @@ test('above their budget, large old results go, and their receipts stay', () => 
   assert.equal(add(ledger, { kind: 'expire', throughIndex: 5, throughStamp: 0 }).resultBytes, 0);
 });
 
+test('the defaults keep 2,000 new keys a second, each with a small result', () => {
+  const { sessionMs, sessionsMax } = servedRows;
+  // A receipt lives for up to one and a half times `sessionMs`.
+  assert.ok(sessionsMax.byDefault >= 2 * 1.5 * sessionMs.byDefault);
+  assert.equal(add(newLedger(), write('a'), 'x'.repeat(240)).resultBytes, 0);
+});
+
 test('a large result of a group goes without its small neighbours', () => {
   const ledger = newLedger();
   const place = { partitionId: 1, index: 1, term: 4, timestamp: 5 };
-  enter(ledger, write('a'), { place, results: ['1', 'x'.repeat(resultBytesMax), '3'] });
+  enter(ledger, write('a'), {
+    place,
+    results: ['1', 'x'.repeat(resultBytesMax + ownResultBytes), '3'],
+  });
   assert.deepEqual(ledger.writes.get('a')?.results, ['1', lostResult, '3']);
   assert.equal(add(ledger, { kind: 'expire', throughIndex: 1, throughStamp: 0 }).resultBytes, 0);
 });

@@ -32,10 +32,12 @@ import { ticketName } from './ticket-names.ts';
  */
 export const decidedMax = 16_384;
 /**
- * Bytes of results in a ledger. Above this limit, the largest and then the oldest results are
- * dropped; their receipts stay.
+ * Bytes of results in a ledger, beyond `ownResultBytes` for each receipt. Above this limit, the
+ * largest and then the oldest results are dropped; their receipts stay.
  */
 export const resultBytesMax = 33_554_432;
+/** So small results are all kept, however many keys a partition may have. */
+export const ownResultBytes = 256;
 
 type Applied = Pick<Receipt, 'place' | 'results'>;
 
@@ -219,7 +221,8 @@ function forget(ledger: Ledger, receipt: Receipt): void {
  * weighed one by one, because those of a group belong to different callers.
  */
 function dropResults(ledger: Ledger): void {
-  const weighed = receiptsOf(ledger).flatMap((receipt) =>
+  const heavy = receiptsOf(ledger).filter((receipt) => resultBytesOf(receipt) > 0);
+  const weighed = heavy.flatMap((receipt) =>
     [...new Set(receipt.results?.map(smallnessOf))].map((smallness) => ({ receipt, smallness })),
   );
   weighed.sort((a, b) => a.smallness - b.smallness || a.receipt.sinceIndex - b.receipt.sinceIndex);
@@ -254,5 +257,5 @@ const resultOverheadBytes = 16;
 export function resultBytesOf(receipt: Receipt | undefined): number {
   let bytes = 0;
   for (const { length } of receipt?.results ?? []) bytes += resultOverheadBytes + length;
-  return bytes;
+  return Math.max(0, bytes - ownResultBytes);
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError } from '../../../base/bytes.ts';
-import type { PackedResult } from '../../shared/formats/results.ts';
+import { compactResult, type PackedResult } from '../../shared/formats/results.ts';
 import { type Ledger, newLedger } from '../state/ledger.ts';
 import { keep, receiptsOf } from './bookkeeping.ts';
 import { decodeLedger, encodeLedger, sliceBytesMin } from './ledger-format.ts';
@@ -24,7 +24,7 @@ function ledgerWith(count: number, bytes: number): Ledger {
       ticket: undefined,
       decision: undefined,
       isBatch: false,
-      results: [result],
+      results: [compactResult(result)],
     });
   }
   return ledger;

@@ -15,6 +15,7 @@ import {
 import {
   commandsCodec,
   commandsMax,
+  compactResult,
   decisions,
   packedResult,
   writeIdCodec,
@@ -131,7 +132,7 @@ export function* decodeLedger(
   }
   while (input.reader.remaining + input.laterBytes > 0) {
     const receipt = yield* nextValue(input, receiptCodec, ledger);
-    keep(ledger, receipt);
+    keep(ledger, { ...receipt, results: receipt.results?.map(compactResult) });
   }
   yield ledger;
 }

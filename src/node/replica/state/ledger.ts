@@ -89,7 +89,7 @@ export interface Ledger {
   readonly open: LazyMap<string, Ticket>;
 
   // The rest is not replicated.
-  /** The size of the results in all receipts. */
+  /** The size of the results in all receipts, as far as it counts against their limit. */
   resultBytes: number;
   /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
   readonly sessionCounts: LazyMap<string, number>;

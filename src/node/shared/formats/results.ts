@@ -18,7 +18,7 @@ export const skipped: unique symbol = Symbol('skipped');
 const skippedResult: PackedResult = '!';
 
 /** A result in a receipt. */
-export type KeptResult = PackedResult | DeferredResult;
+export type KeptResult = PackedResult | DeferredResult | ShortBytes;
 
 /**
  * A small value that nobody can change. It is packed when it is asked for, which hardly ever
@@ -35,6 +35,32 @@ class DeferredResult {
     this.value = value;
     this.length = length;
   }
+}
+
+/** Bytes as a text, because a `Uint8Array` costs about 200 bytes besides its content. */
+class ShortBytes {
+  readonly text: string;
+
+  constructor(bytes: Uint8Array) {
+    this.text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+  }
+
+  get length(): number {
+    return this.text.length;
+  }
+
+  bytes(): Uint8Array {
+    const bytes = new Uint8Array(this.length);
+    for (let at = 0; at < bytes.length; at++) bytes[at] = this.text.charCodeAt(at);
+    return bytes;
+  }
+}
+
+const shortBytesMax = 256;
+
+/** The form in which a receipt keeps a result. */
+export function compactResult(kept: KeptResult): KeptResult {
+  return kept instanceof Uint8Array && kept.length <= shortBytesMax ? new ShortBytes(kept) : kept;
 }
 
 /** In V8, a longer string may be a view that keeps a large one in memory. */
@@ -66,7 +92,7 @@ export function keptResult(machine: StateMachine | undefined, result: unknown): 
   // A codec might tell an object from its copy.
   const copy = codec === undefined ? smallCopyOf(result) : undefined;
   if (copy !== undefined) return new DeferredResult(codec, copy, smallFieldsMax * smallLengthMax);
-  return packResult(machine, result) ?? lostResult;
+  return compactResult(packResult(machine, result) ?? lostResult);
 }
 
 function isSmall(value: unknown): boolean {
@@ -89,6 +115,7 @@ function smallCopyOf(value: unknown): object | undefined {
 }
 
 export function packedOf(kept: KeptResult): PackedResult {
+  if (kept instanceof ShortBytes) return kept.bytes();
   return kept instanceof DeferredResult ? (packResult(kept, kept.value) ?? lostResult) : kept;
 }
 
