@@ -100,6 +100,8 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'skipped entries',
     stored: { isUsed: ({ releases }) => releases.hasSkips },
   },
+  // A partition with such an entry upgrades its journal, which shows the use.
+  callers: { generation: 7, title: 'commands that know their caller', stored: {} },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
 };
 
@@ -300,6 +302,16 @@ export function checkUpgraded(
     .map(({ nodeId }) => nodeId)
     .filter((peer) => isConnected(peers, peer) || !leaving.includes(peer));
   if (unheard.length > 0) throw gate.unheard(unheard);
+}
+
+/** @throws UPGRADE_NEEDED */
+export function checkCallersAvailable(peers: Peers): void {
+  const peer = obstaclesOf(peers, 'callers')[0]?.nodeId;
+  if (peer === undefined) return;
+  throw new KommanderError(
+    `a command cannot know its caller while "${peer}" may run an earlier version, or keeps the way back to one; nothing was written. Upgrade all nodes, or use a token without an id`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
 }
 
 /** A connected member whose release keeps the cluster from the first use of a feature. */

@@ -26,6 +26,7 @@ export {
 } from './contact.ts';
 export { newPeers, type Peers } from './context.ts';
 export {
+  checkCallersAvailable,
   checkUpgraded,
   earlierMember,
   featureNames,

@@ -21,6 +21,7 @@ const writeOptions: Readonly<Record<keyof HandleOptions, true>> = {
   idempotencyKey: true,
   _fingerprint: true,
   _ageMs: true,
+  _hasCaller: true,
   ifRangeVersion: true,
   sequence: true,
   autoCommit: true,

@@ -4,7 +4,14 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
-import type { OutgoingPayload, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
+import { checkCallersAvailable } from '../../peers/index.ts';
+import type {
+  HandleOptions,
+  OutgoingPayload,
+  ReadOptions,
+  WaitLimits,
+  WriteOptions,
+} from '../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
@@ -43,6 +50,7 @@ export function checkedWrite(
   const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
   checkOpen(replicas);
   if (options !== noOptions) checkOptionNames(replicas, options, 'write');
+  if ((options as HandleOptions)._hasCaller === true) checkCallersAvailable(replicas.peers);
   const { frees: isFreeing = false } = options;
   if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
   const once = options === noOptions ? undefined : checkedOnce(options);

@@ -72,6 +72,8 @@ export interface HandleOptions extends WriteOptions {
   readonly _fingerprint?: Uint8Array | undefined;
   /** How long a call with an `idempotencyKey` has waited before it reaches the node. */
   readonly _ageMs?: number | undefined;
+  /** An entry names its caller, which needs the feature `callers`. */
+  readonly _hasCaller?: boolean;
 }
 
 export interface TicketOptions extends WriteOptions {

@@ -22,6 +22,7 @@ export type FeatureName =
   | 'services'
   | 'journals'
   | 'skips'
+  | 'callers'
   | 'outcomes';
 
 /** A member that keeps the cluster from using a feature. */
