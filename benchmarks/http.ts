@@ -1,9 +1,10 @@
 // The key-value server with `kommander/client`, against etcd with `etcd3`: puts and linearizable
 // gets of 1,024 keys, from this process. `plain` is our client without batches, one HTTP request
 // for each call. `floor` is our client with a server that only replicates the bytes of puts. The
-// cases take turns, and each reports its median.
+// `service` client calls a command and a query of a service that keeps the same values in a `Map`.
+// The cases take turns, and each reports its median.
 //
-//   npm run bench -- http [--clients etcd,kommander,plain,floor] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
+//   npm run bench -- http [--clients etcd,kommander,service,plain,floor] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
 //     [--partitions N] [--compare COMMIT|PACKAGE.tgz] [--milliseconds 1000] [--warm-up 3000] [--repeat 3] [--profile DIRECTORY]
 
 import { spawnSync } from 'node:child_process';
@@ -13,10 +14,12 @@ import { parseArgs } from 'node:util';
 import { Etcd3 } from 'etcd3';
 import { assert } from '../src/base/assert.ts';
 import type { ClientOptions, createClient } from '../src/client/with-recipes.ts';
+import { usualPartitionCount } from '../src/server/options/cluster.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
 import {
   etcdLeader,
   type HttpCluster,
+  type ServerSettings,
   startEtcd,
   startFloor,
   startServers,
@@ -25,10 +28,11 @@ import { noLatencies, noteLatency, quantileMs } from './support/latencies.ts';
 import { libraryOfRelease } from './support/other-release.ts';
 import { median } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
+import type { store } from './support/value-service.ts';
 
 const { values } = parseArgs({
   options: {
-    clients: { type: 'string', default: 'etcd,kommander,plain,floor' },
+    clients: { type: 'string', default: 'etcd,kommander,service,plain,floor' },
     calls: { type: 'string', default: 'put,get' },
     'in-flight': { type: 'string', default: '1,64,512' },
     bytes: { type: 'string', default: '16' },
@@ -40,7 +44,13 @@ const { values } = parseArgs({
     profile: { type: 'string' },
   },
 });
-const names = choicesOf('clients', values.clients, ['etcd', 'kommander', 'plain', 'floor']);
+const names = choicesOf('clients', values.clients, [
+  'etcd',
+  'kommander',
+  'service',
+  'plain',
+  'floor',
+]);
 const calls = choicesOf('calls', values.calls, ['put', 'get']);
 const inFlights = values['in-flight']
   .split(',')
@@ -108,9 +118,11 @@ async function openContenders(
   const flags = ['--wal=segment', ...(partitions ? [`--partitions=${partitions}`] : [])];
   const nodeFlags = profile ? ['--cpu-prof', `--cpu-prof-dir=${profile}`] : [];
   const library = join(import.meta.dirname, '../dist');
-  const servers = stack.use(await startServers(directory, { library, flags, nodeFlags }));
+  const settings = { library, flags, nodeFlags };
+  const servers = stack.use(await startServers(directory, settings));
   const open = async (name: (typeof names)[number]): Promise<Contender> => {
     if (name === 'etcd') return await openEtcd(stack, directory);
+    if (name === 'service') return await openService(stack, directory, settings);
     if (name !== 'floor')
       return await withClient({ name, cluster: servers, library }, { batch: name !== 'plain' });
     const cluster = stack.use(await startFloor(directory));
@@ -133,6 +145,25 @@ async function withClient(
   const module = (await import(url.href)) as { readonly createClient: typeof createClient };
   const client = module.createClient({ urls: cluster.urls, ...options });
   return { name, cluster, put: (key) => client.put(key, value), get: (key) => client.get(key) };
+}
+
+async function openService(
+  stack: AsyncDisposableStack,
+  directory: string,
+  settings: ServerSettings,
+): Promise<Contender> {
+  // As many as the keys have.
+  const partitions = `--partitions=${values.partitions ?? usualPartitionCount}`;
+  const flags = [
+    '--wal=segment',
+    partitions,
+    join(import.meta.dirname, 'support/value-service.ts'),
+  ];
+  const cluster = stack.use(await startServers(join(directory, 'service'), { ...settings, flags }));
+  const url = pathToFileURL(join(settings.library, 'client/with-recipes.js'));
+  const module = (await import(url.href)) as { readonly createClient: typeof createClient };
+  const service = module.createClient({ urls: cluster.urls }).service<typeof store>('store');
+  return { name: 'service', cluster, put: (key) => service.put({ key, value }), get: service.get };
 }
 
 async function openEtcd(stack: AsyncDisposableStack, directory: string): Promise<Contender> {
@@ -185,6 +216,7 @@ function report(measured: Case, cases: readonly Case[]): void {
   const puts = alike.find((each) => each.call === 'put' && each.contender === contender);
   const release = basename(values.compare ?? '');
   const compared = alike.find((each) => each.call === call && each.contender.name === release);
+  const own = alike.find((each) => each.call === call && each.contender.name === 'kommander');
   const ratioTo = (other: Case | undefined, what: string): string[] => {
     if (other === undefined) return [];
     // Round by round, because the machine's speed drifts.
@@ -199,6 +231,7 @@ function report(measured: Case, cases: readonly Case[]): void {
     medianOf(measured, 'serverMicros').toFixed(0),
     ...ratioTo(etcd, 'etcd'),
     ...ratioTo(puts, 'puts'),
+    ...(name === 'service' && own ? [...ratioTo(own, 'kommander'), cpuRatio(measured, own)] : []),
     ...ratioTo(name === 'kommander' ? compared : undefined, release),
     ...(name === 'kommander' && compared ? [cpuRatio(measured, compared)] : []),
   ]);
