@@ -10,6 +10,7 @@ export type * from '../recipes/shared-types.ts';
 export type * from './api.ts';
 export { type ErrorCode, isKommanderError, KommanderError } from './index.ts';
 export type { RemoteService } from './services/api.ts';
+export { createToken, type TokenOptions } from './services/tokens.ts';
 
 /**
  * A client of the cluster at `urls`. Keep it: it learns where the leaders are.

@@ -5,6 +5,7 @@
 import { hash } from 'node:crypto';
 import type { KommanderError } from '../base/errors.ts';
 import { shownJson } from '../base/shown-json.ts';
+import type { Claims, TokenKeys } from '../client/protocol/signed-tokens.ts';
 import type { Access, Prefixes } from './token-lines.ts';
 
 /** One key, or all keys that have the prefix and lie between the bounds. */
@@ -83,6 +84,29 @@ export function limitedCaller(
     },
   };
   return caller;
+}
+
+/** The caller with an id, which has idempotency keys of its own too. */
+export function namedCaller(caller: Caller, id: string | undefined): Caller {
+  if (id === undefined) return caller;
+  return { ...caller, id, scoped: (own, key) => digestOf([['id', id], caller.scoped(own, key)]) };
+}
+
+/** It has no keys but those of its service. @param refusal as for `limitedCaller` */
+export function signedCaller(claims: Claims, refusal: (problem: string) => KommanderError): Caller {
+  const { service, sub, read = [], write = [] } = claims;
+  return {
+    ...limitedCaller({ read: [], write: [] }, refusal),
+    id: sub,
+    checkService(action, name, key) {
+      if (name !== service) throw refusal(`the token is for the service ${shownJson(service, 64)}`);
+      const has = (keys: TokenKeys): boolean =>
+        keys === '*' || (key !== undefined && keys.includes(key));
+      if (has(write) || (action === 'read' && has(read))) return;
+      throw refusal(`the token may not ${action} ${keysText(key === undefined ? {} : { key })}`);
+    },
+    scoped: (id) => digestOf([['signed', sub ?? [write]], id]),
+  };
 }
 
 function digestOf(parts: readonly unknown[]): string {

@@ -6,13 +6,15 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { KommanderError } from '../base/errors.ts';
 import { usageError } from '../base/usage-error.ts';
+import type { Claims } from '../client/protocol/signed-tokens.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint } from '../ports/transport.ts';
-import { type Caller, fullCaller, limitedCaller } from './caller.ts';
+import { type Caller, fullCaller, limitedCaller, namedCaller, signedCaller } from './caller.ts';
 import { type PageRules, pageProblem, type Sharing } from './cors.ts';
 import { localNames } from './local-names.ts';
 import { HttpRefusals } from './refusals.ts';
+import type { SignedProblem } from './signed-tokens.ts';
 import type { Access } from './token-lines.ts';
 import { openTokens, type TokenSource, type Tokens } from './tokens.ts';
 
@@ -45,6 +47,10 @@ export interface OptionNames {
 const problemTextsOf = ({ origins }: OptionNames) => ({
   'no-token': 'the request has no token: send the header "authorization: Bearer TOKEN"',
   'wrong-token': 'the token of the request is not valid here',
+  'expired-token': 'the token of the request has expired: get a new one',
+  'wrong-claims':
+    'the signed token needs "service", and "exp" in seconds within a day from now; "read" and "write" are lists of up to 64 keys or "*", and "sub" is a short text',
+  'service-only': 'a signed token reaches only its service, and may not use this route',
   'no-certificate': 'the connection has no client certificate',
   'wrong-certificate': 'the client certificate of the connection is not accepted here',
   'read-only':
@@ -116,17 +122,16 @@ export class HttpGuard {
       return fullCaller;
     }
     const token = tokenIn(request.headers);
-    const access = this.#tokens.accessOf(token ?? '');
-    if (access === undefined) {
-      const reason = token === undefined ? 'no-token' : 'wrong-token';
-      throw this.#refusal(request, 'NOT_AUTHENTICATED', reason);
-    }
-    if (access === 'full') return fullCaller;
+    if (token === undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', 'no-token');
+    const grant = this.#tokens.grantOf(token);
+    if (grant === undefined) return this.#signed(request, path, this.#tokens.claimsOf(token));
+    const { access, id } = grant;
+    if (access === 'full') return namedCaller(fullCaller, id);
     const audience = this.#audienceOf(request.method ?? '', path);
     const isMonitor = access === 'read-only';
     if (audience !== 'every-token' && audience !== (isMonitor ? 'monitors' : 'key-holders'))
       throw this.#refusal(request, 'PERMISSION_DENIED', isMonitor ? 'read-only' : 'keys-only');
-    return this.#limited(request, access);
+    return namedCaller(this.#limited(request, access), id);
   }
 
   close(): void {
@@ -134,9 +139,19 @@ export class HttpGuard {
   }
 
   #limited(request: IncomingMessage, access: Exclude<Access, 'full'>): Caller {
-    return limitedCaller(access, (problem) =>
-      this.#report(request, problem, { code: 'PERMISSION_DENIED', reason: 'foreign-key' }),
-    );
+    return limitedCaller(access, this.#foreignKey(request));
+  }
+
+  #signed(request: IncomingMessage, path: string, claims: Claims | SignedProblem): Caller {
+    if (typeof claims === 'string') throw this.#refusal(request, 'NOT_AUTHENTICATED', claims);
+    if (this.#audienceOf(request.method ?? '', path) !== 'key-holders')
+      throw this.#refusal(request, 'PERMISSION_DENIED', 'service-only');
+    return signedCaller(claims, this.#foreignKey(request));
+  }
+
+  #foreignKey(request: IncomingMessage): (problem: string) => KommanderError {
+    return (problem) =>
+      this.#report(request, problem, { code: 'PERMISSION_DENIED', reason: 'foreign-key' });
   }
 
   #refusal(
@@ -164,7 +179,8 @@ function tokenIn({ authorization = '' }: IncomingHttpHeaders): string | undefine
 /** The header `www-authenticate`, which HTTP requires with status 401. */
 export function challengeOf(error: KommanderError): string {
   const { reason } = error.details;
-  if (reason === 'wrong-token') return 'Bearer realm="kommander", error="invalid_token"';
+  if (reason === 'wrong-token' || reason === 'expired-token' || reason === 'wrong-claims')
+    return 'Bearer realm="kommander", error="invalid_token"';
   // There is no registered scheme for client certificates.
   return reason === 'no-token' ? 'Bearer realm="kommander"' : 'Client-Certificate';
 }

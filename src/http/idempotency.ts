@@ -7,7 +7,7 @@ import { invalidArgument, KommanderError } from '../base/errors.ts';
 import type { Operation } from '../client/protocol/batch.ts';
 import { parseInteger, type RouteContext } from '../net/index.ts';
 import type { WriteOptions } from '../node/shared/api/calls.ts';
-import type { Caller } from './caller.ts';
+import { type Caller, fullCaller } from './caller.ts';
 
 /**
  * Milliseconds for which the node tries a write, the same as without an idempotency key. After
@@ -71,7 +71,7 @@ export function onceOptions(
 /** The options of a caller's write to `key`, with the idempotency key that the store knows. */
 export function scopedOptions(caller: Caller, key: string, options: WriteOptions): WriteOptions {
   const { idempotencyKey } = options;
-  if (idempotencyKey === undefined || caller.access === 'full') return options;
+  if (idempotencyKey === undefined || caller === fullCaller) return options;
   return { ...options, idempotencyKey: caller.scoped(idempotencyKey, key) };
 }
 

@@ -2,6 +2,7 @@
 // line such as `"…"` or `TOKEN=…` may be in use exactly as it is written: it stays valid, and gets
 // a warning. No message contains a token.
 
+import { aCallerId, isCallerId } from '../base/caller-id.ts';
 import type { KommanderError } from '../base/errors.ts';
 import { usageError } from '../base/usage-error.ts';
 
@@ -32,6 +33,8 @@ export interface Prefixes {
 export interface Grant {
   readonly token: string;
   readonly access: Access;
+  /** Who the holder is, for the hooks and commands of services. */
+  readonly id?: string;
 }
 
 export interface TokenLines {
@@ -60,15 +63,13 @@ export function parseTokens(text: string, origin: string): TokenLines {
   for (const [at, line] of text.split(/\r\n?|\n/).entries()) {
     const whole = line.replace(/(?:^|\s)#.*/s, '').trim();
     if (whole === '') continue;
-    const { token, access } = grantOf(whole, (problem) =>
-      badTokens(origin, `line ${at + 1} ${problem}`),
-    );
-    if (written.push({ token, access }) > tokensMax)
+    const grant = grantOf(whole, (problem) => badTokens(origin, `line ${at + 1} ${problem}`));
+    if (written.push(grant) > tokensMax)
       throw badTokens(origin, `it has more than ${tokensMax} tokens`);
-    const doubt = doubtOf(token);
+    const doubt = doubtOf(grant.token);
     if (doubt === undefined) continue;
     warnings.push(`${origin}, line ${at + 1}: ${doubt.advice}`);
-    if (doubt.meant !== undefined) enclosed.push({ token: doubt.meant, access });
+    if (doubt.meant !== undefined) enclosed.push({ ...grant, token: doubt.meant });
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   checkPrefixedTokens([...written, ...enclosed], origin);
@@ -77,12 +78,25 @@ export function parseTokens(text: string, origin: string): TokenLines {
 }
 
 function grantOf(line: string, refusal: (problem: string) => Error): Grant {
-  const [token = '', ...limits] = line.split(/\s+/);
+  const [token = '', ...words] = line.split(/\s+/);
+  const word = words.find((each) => each.startsWith('id='));
+  const limits = words.filter((each) => each !== word);
+  const grant = { token, access: accessOf(token, limits, refusal) };
+  if (word === undefined) return grant;
+  const id = percentDecoded(word.slice('id='.length));
+  if (isCallerId(id)) return { ...grant, id };
+  throw refusal(`has an invalid id: expected ${aCallerId.expected}`);
+}
+
+function accessOf(
+  token: string,
+  limits: readonly string[],
+  refusal: (problem: string) => Error,
+): Access {
   if (tokenForm.test(token)) {
-    if (limits.length === 0) return { token, access: 'full' };
-    if (/^read[-_]?only$/i.test(limits.join(' '))) return { token, access: 'read-only' };
-    if (limits.every((each) => limitStart.test(each)))
-      return { token, access: prefixesOf(limits, refusal) };
+    if (limits.length === 0) return 'full';
+    if (/^read[-_]?only$/i.test(limits.join(' '))) return 'read-only';
+    if (limits.every((each) => limitStart.test(each))) return prefixesOf(limits, refusal);
   }
   throw refusal(`is not a token: expected ${tokenRule}`);
 }
@@ -109,12 +123,17 @@ function prefixesOf(limits: readonly string[], refusal: (problem: string) => Err
 
 /** No release reads a file with prefixes, so there a line that would defeat them can be refused. */
 function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
-  const prefixed = grants.filter(({ access }) => typeof access === 'object');
+  const prefixed = grants.filter(
+    ({ access, id }) => typeof access === 'object' || id !== undefined,
+  );
   if (prefixed.length === 0) return;
   if (grants.some(({ token }) => misplacedLimit.test(token)))
     throw badTokens(origin, misplacedAdvice);
   if (prefixed.some((one) => grants.some((other) => other !== one && other.token === one.token)))
-    throw badTokens(origin, 'a token with prefixes is listed twice: put all of them on one line');
+    throw badTokens(
+      origin,
+      'a token with prefixes or an id is listed twice: put all of them on one line',
+    );
 }
 
 function doubtOf(token: string): { readonly advice: string; readonly meant?: string } | undefined {

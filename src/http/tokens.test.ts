@@ -35,24 +35,24 @@ function fixture(t: TestContext, text: string): Fixture {
 
 test('every token of a file is accepted, and nothing that only resembles one', (t) => {
   const { tokens } = fixture(t, `# made in May\n${first}\n\n  ${second}  \r\n`);
-  assert.equal(tokens.accessOf(first), 'full');
-  assert.equal(tokens.accessOf(second), 'full');
+  assert.equal(tokens.grantOf(first)?.access, 'full');
+  assert.equal(tokens.grantOf(second)?.access, 'full');
   const others = ['', first.slice(0, -1), `${first}x`, first.toUpperCase(), '# made in May'];
-  for (const token of others) assert.equal(tokens.accessOf(token), undefined, token);
+  for (const token of others) assert.equal(tokens.grantOf(token)?.access, undefined, token);
 });
 
 test('a token is read-only if any of its lines says so, and a misspelt word gives no access', (t) => {
   const { tokens } = fixture(t, `${first} \t read-only\r\n${first}\n${second}read-only`);
-  assert.equal(tokens.accessOf(first), 'read-only');
-  assert.equal(tokens.accessOf(second), undefined);
+  assert.equal(tokens.grantOf(first)?.access, 'read-only');
+  assert.equal(tokens.grantOf(second)?.access, undefined);
   assert.throws(() => fixture(t, `${first} red-only`), /line 1 .* "read-only" or nothing/);
 });
 
 test('a comment may follow a token, and a # inside a token is a part of it', (t) => {
   const { tokens, events } = fixture(t, `${first} # of Ann\r${second}#1\tReadOnly\t# read-write`);
-  assert.equal(tokens.accessOf(first), 'full');
-  assert.equal(tokens.accessOf(`${second}#1`), 'read-only');
-  assert.equal(tokens.accessOf(second), undefined);
+  assert.equal(tokens.grantOf(first)?.access, 'full');
+  assert.equal(tokens.grantOf(`${second}#1`)?.access, 'read-only');
+  assert.equal(tokens.grantOf(second)?.access, undefined);
   assert.deepEqual(events, []);
 });
 
@@ -60,7 +60,10 @@ test('a token in quotes or after a name is accepted with and without them, with 
   const lines = [`"${first}"`, `'${first}',`, `TOKEN=${first}`, `KOMMANDER_HTTP_TOKEN="${first}"`];
   for (const line of lines) {
     const { tokens, events } = fixture(t, `${second}\n${line} read-only`);
-    assert.deepEqual([tokens.accessOf(line), tokens.accessOf(first)], ['read-only', 'read-only']);
+    assert.deepEqual(
+      [tokens.grantOf(line)?.access, tokens.grantOf(first)?.access],
+      ['read-only', 'read-only'],
+    );
     assert.deepEqual(
       events.map(({ level, name }) => [level, name]),
       [['warn', 'http-token-doubtful']],
@@ -73,14 +76,15 @@ test('a token in quotes or after a name is accepted with and without them, with 
 test('a doubtful line neither changes the access of another, nor makes a short or partial token valid', (t) => {
   const text = `${first}\n"${first}" read-only\nTOKEN=only-12-long\nuser=${second}\nabcdefgh12token==`;
   const { tokens } = fixture(t, text);
-  assert.equal(tokens.accessOf(first), 'full');
-  for (const part of ['only-12-long', second, '=']) assert.equal(tokens.accessOf(part), undefined);
+  assert.equal(tokens.grantOf(first)?.access, 'full');
+  for (const part of ['only-12-long', second, '='])
+    assert.equal(tokens.grantOf(part)?.access, undefined);
 });
 
 test('",read-only" stays a part of its token, with a warning: the rest would be a key to full access', (t) => {
   const { tokens, events } = fixture(t, `${first},read-only`);
-  assert.equal(tokens.accessOf(`${first},read-only`), 'full');
-  assert.equal(tokens.accessOf(first), undefined);
+  assert.equal(tokens.grantOf(`${first},read-only`)?.access, 'full');
+  assert.equal(tokens.grantOf(first)?.access, undefined);
   assert.match(String(events[0]?.fields.advice), /line 1: .* does not limit it: put a space/);
 });
 
@@ -88,10 +92,10 @@ test('a changed file is read again after a second: new tokens are accepted, remo
   const { tokens, clock, events, write } = fixture(t, first);
   write(`${second}\n`);
   clock.advance(999);
-  assert.equal(tokens.accessOf(first), 'full');
+  assert.equal(tokens.grantOf(first)?.access, 'full');
   clock.advance(1);
-  assert.equal(tokens.accessOf(first), undefined);
-  assert.equal(tokens.accessOf(second), 'full');
+  assert.equal(tokens.grantOf(first)?.access, undefined);
+  assert.equal(tokens.grantOf(second)?.access, 'full');
   assert.deepEqual(
     events.map(({ name }) => name),
     ['http-tokens-changed'],
@@ -103,12 +107,12 @@ test('a file that cannot be used any more changes nothing, and is reported once 
   for (const bad of ['', 'short', `${second}\nwith spaces in the token`]) {
     write(bad);
     clock.advance(1_000);
-    assert.equal(tokens.accessOf(first), 'full', bad);
-    assert.equal(tokens.accessOf(second), undefined, bad);
+    assert.equal(tokens.grantOf(first)?.access, 'full', bad);
+    assert.equal(tokens.grantOf(second)?.access, undefined, bad);
   }
   rmSync(file);
   clock.advance(1_000);
-  assert.equal(tokens.accessOf(first), 'full');
+  assert.equal(tokens.grantOf(first)?.access, 'full');
   assert.deepEqual(
     events.map(({ level, name }) => [level, name]),
     [['error', 'http-tokens-not-read']],
@@ -116,7 +120,7 @@ test('a file that cannot be used any more changes nothing, and is reported once 
   assert.doesNotMatch(String(events[0]?.fields.error), /short/);
   write(second);
   clock.advance(1_000);
-  assert.equal(tokens.accessOf(second), 'full');
+  assert.equal(tokens.grantOf(second)?.access, 'full');
 });
 
 test('an invalid token is refused with the number of its line and without its text', () => {

@@ -7,10 +7,12 @@ import { statSync } from 'node:fs';
 import { assert } from '../base/assert.ts';
 import { messageOf } from '../base/thrown.ts';
 import { writtenAscii } from '../base/written-text.ts';
+import type { Claims } from '../client/protocol/signed-tokens.ts';
 import { readWrittenBytes } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
-import { type Access, badTokens, parseTokens } from './token-lines.ts';
+import { claimsOf, type SignedProblem, signingKeysOf } from './signed-tokens.ts';
+import { badTokens, type Grant, parseTokens } from './token-lines.ts';
 
 /** Milliseconds after which the file is read again. */
 const freshMs = 1_000;
@@ -23,7 +25,9 @@ export type TokenSource =
 /** The tokens that are accepted now. */
 export interface Tokens {
   /** Undefined for a wrong token. The check takes the same time for every wrong token. */
-  accessOf(token: string): Access | undefined;
+  grantOf(token: string): Grant | undefined;
+  /** For a token that is not listed, but may be signed with one that is. */
+  claimsOf(token: string): Claims | SignedProblem;
 }
 
 /**
@@ -36,7 +40,7 @@ export function openTokens(
   source: TokenSource,
   { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
 ): Tokens {
-  function digestsIn(text: string, origin: string): ReadonlyMap<Buffer, Access> {
+  function digestsIn(text: string, origin: string): Digests {
     const { grants, warnings } = parseTokens(text, origin);
     // One event, because the log combines repeated warnings.
     if (warnings.length > 0)
@@ -45,12 +49,13 @@ export function openTokens(
         name: 'http-token-doubtful',
         fields: { advice: warnings.join('; ') },
       });
-    return new Map(grants.map(({ token, access }) => [digestOf(token), access]));
+    const byDigest = new Map(grants.map((grant) => [digestOf(grant.token), grant]));
+    return { byDigest, signingKeys: signingKeysOf(grants) };
   }
 
   if ('token' in source) {
     const digests = digestsIn(source.token, source.origin ?? 'KOMMANDER_HTTP_TOKEN');
-    return { accessOf: (token) => accessAmong(digests, token) };
+    return tokensOf(() => digests, clock);
   }
   const { file } = source;
   let text = readTokenFile(file);
@@ -74,11 +79,21 @@ export function openTokens(
     }
   }
 
+  return tokensOf(() => {
+    refresh();
+    return digests;
+  }, clock);
+}
+
+interface Digests {
+  readonly byDigest: ReadonlyMap<Buffer, Grant>;
+  readonly signingKeys: readonly string[];
+}
+
+function tokensOf(present: () => Digests, clock: Clock): Tokens {
   return {
-    accessOf(token) {
-      refresh();
-      return accessAmong(digests, token);
-    },
+    grantOf: (token) => grantAmong(present().byDigest, token),
+    claimsOf: (token) => claimsOf(token, present().signingKeys, clock.wallMs()),
   };
 }
 
@@ -104,11 +119,11 @@ function digestOf(token: string): Buffer {
 }
 
 /** A token that is listed twice has the lesser access. */
-function accessAmong(digests: ReadonlyMap<Buffer, Access>, token: string): Access | undefined {
+function grantAmong(digests: ReadonlyMap<Buffer, Grant>, token: string): Grant | undefined {
   assert(digests.size > 0, 'without tokens every request would be refused');
   const digest = digestOf(token);
-  let found: Access | undefined;
-  for (const [each, access] of digests)
-    if (timingSafeEqual(each, digest) && found !== 'read-only') found = access;
+  let found: Grant | undefined;
+  for (const [each, grant] of digests)
+    if (timingSafeEqual(each, digest) && found?.access !== 'read-only') found = grant;
   return found;
 }

@@ -210,7 +210,9 @@ function callText(type: string, data: Uint8Array): string | undefined {
   const shown = inputs.map((input) => inspect(input, { breakLength: Infinity }));
   const versions = first === last ? `version ${first}` : `versions ${first} … ${last}`;
   const keyText = key === '' ? '' : `, key ${JSON.stringify(key)}`;
-  return harmless(`${name}(${shown.join(' | ').slice(0, shownBytesMax)})${keyText}, ${versions}`);
+  const from = call.caller === undefined ? '' : `, caller ${JSON.stringify(call.caller)}`;
+  const given = shown.join(' | ').slice(0, shownBytesMax);
+  return harmless(`${name}(${given})${keyText}${from}, ${versions}`);
 }
 
 function ledgerText(entry: LedgerEntry): string {

@@ -5,6 +5,7 @@ import { hostDecoders } from './host-decoders.ts';
 import { ledgerDecoders } from './ledger-decoders.ts';
 import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
+import { serviceDecoders } from './service-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
 import { typedDecoders } from './typed-decoders.ts';
 import { wireDecoders } from './wire-decoders.ts';
@@ -17,6 +18,7 @@ export const decoders: readonly Decoder[] = [
   ...mapDecoders,
   ...ledgerDecoders,
   ...serverDecoders,
+  ...serviceDecoders,
 ];
 
 /** Exported functions called `decode…`, `read…` or `parse…` that no entry covers, and why. */
@@ -54,6 +56,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
+  'node/services/routing/service-handles.ts#parsedInput': 'not from bytes: it runs a schema',
   'typed/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
   'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',

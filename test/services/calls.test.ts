@@ -82,6 +82,20 @@ test('even a token with full access reaches only what is public', async () => {
   assert.equal(await remote.free('hamlet'), 3);
 });
 
+test('a wrong name fails soon, also while a node cannot be reached', async () => {
+  let count = 0;
+  const client = ports.client({
+    urls: [...ports.urls, 'http://127.0.0.1:1'],
+    fetch(url, init) {
+      count += 1;
+      if (url.startsWith(`${ports.urls[0]}/`)) return fetch(url, init);
+      throw Object.assign(new Error('refused'), { code: 'ECONNREFUSED' });
+    },
+  });
+  await assert.rejects(client.service<typeof shop>('shops').total(), { code: 'ROUTE_NOT_FOUND' });
+  assert.equal(count, 7);
+});
+
 test('the proxy can be awaited and printed, and keeps a bounded number of names', async () => {
   assert.equal(await Promise.resolve(remote), remote);
   assert.deepEqual([JSON.stringify(remote), inspect(remote)], ['{}', '{}']);

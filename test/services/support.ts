@@ -12,6 +12,7 @@ import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 
 export const fullToken = 'full-token-of-the-backend-0123456789';
+export const namedToken = 'token-with-an-id-0123456789';
 export const prefixToken = 'token-for-one-prefix-0123456789abc';
 
 export interface Ports {
@@ -29,7 +30,11 @@ export async function openPorts(...optionsOfNodes: Partial<NodeOptions>[]): Prom
   const network = memoryNetwork();
   const events: ObservedEvent[] = [];
   const members = Object.fromEntries(optionsOfNodes.map((_, at) => [`n${at}`, `n${at}:1`]));
-  const tokens = [fullToken, `${prefixToken} write=own/ read=seen/`];
+  const tokens = [
+    fullToken,
+    `${namedToken} id=back%20office`,
+    `${prefixToken} write=own/ read=seen/`,
+  ];
   const nodes = await Promise.all(
     optionsOfNodes.map((options, at) =>
       openNode({

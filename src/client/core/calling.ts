@@ -71,6 +71,8 @@ const smallBodyLengthMax = 65_536;
 const impatientCallsMax = 64;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
+/** Rounds in which a call of an unknown name hopes for the servers that cannot be reached. */
+const lackingRoundsMax = 3;
 
 /** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
 export function callServers<Result>(
@@ -242,11 +244,12 @@ function takeOutcome<Result>(
   if (call.isRefused) return;
   call.hasTransientError ||= isTransient(outcome);
   // During a deployment, another node may have the service or command that this one lacks.
-  const isLacking =
-    outcome.code === 'UPGRADE_NEEDED' ||
-    (outcome.code === 'ROUTE_NOT_FOUND' && call.request.leader !== undefined);
+  const isLacking = outcome.code === 'ROUTE_NOT_FOUND' && call.request.leader !== undefined;
+  if (isLacking && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
+    return;
+  const mayAskOthers = isLacking && (call.round < lackingRoundsMax || call.open.length > 0);
   call.isRefused =
-    (!isOfServer && !isLacking) ||
+    (!isOfServer && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||
     (call.request.path === undefined && call.open.length === 0);
   // What a node has said explains more than the silence of another.

@@ -79,7 +79,9 @@ async function sendGroup(shared: Remote, group: Group): Promise<void> {
   try {
     if (members.length > 1) endings = await endingsOf(remote, group);
   } catch (error) {
-    if (!isKommanderError(error) || error.mayHaveCommitted || elapsedMs() >= limits.timeoutMs)
+    const isFinal =
+      !isKommanderError(error) || error.mayHaveCommitted || error.code === 'COMMAND_SKIPPED';
+    if (isFinal || elapsedMs() >= limits.timeoutMs)
       endings = members.map(() => ({ error: error as Error }));
     else remote.routes.forget(range);
   }

@@ -38,6 +38,8 @@ export interface ServedService {
 export interface ServedServices extends Served {
   /** Those that have anything public. */
   readonly services: ReadonlyMap<string, ServedService>;
+  /** Their document, once it has been asked for. */
+  openApi?: string;
 }
 
 /** A call that its caller may make. */
@@ -98,7 +100,9 @@ export function admitCall(
     );
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
     const key = valid(keyOf, method.operation, input);
-    const admitted = { service, caller, method, given, input, key };
+    const { id } = caller;
+    const own = id === undefined || method.kind === 'queries' ? method : { ...method, caller: id };
+    const admitted = { service, caller, method: own, given, input, key };
     return checkAdmitted(admitted)?.then(() => admitted) ?? admitted;
   };
   const parsing = parsedInput(method.operation, given);

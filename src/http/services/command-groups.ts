@@ -97,7 +97,7 @@ export async function writeGroup(
   const begun = group.calls.map((call) => prepare(writing, call));
   const prepared = (begun.some(isThenable) ? await Promise.all(begun) : begun) as Prepared[];
   const entries: ProposalInput[] = [];
-  let written = '';
+  let written = `${caller.id ?? ''}\n`;
   for (const [at, [name, input]] of group.calls.entries()) {
     const entry = prepared[at] as Prepared;
     if (entry instanceof KommanderError) continue;
@@ -183,13 +183,14 @@ function encoded(call: Call): ProposalInput {
 
 /** @returns undefined if the range has changed, and no attempt has had an effect or ever will */
 async function writeEntries(
-  { service, group, route, time }: Writing,
+  { service, caller, group, route, time }: Writing,
   entries: readonly ProposalInput[],
   written: string,
 ): Promise<RoutedCommit | undefined> {
   const { firstCalls } = service.access;
   const _fingerprint = Buffer.from(written);
-  const options = { ...time.rest(), ifRangeVersion: group.rangeVersion, _fingerprint };
+  const _hasCaller = caller.id !== undefined;
+  const options = { ...time.rest(), ifRangeVersion: group.rangeVersion, _fingerprint, _hasCaller };
   const write = (rest: HandleOptions): Promise<RoutedCommit> => route.replicate(entries, rest);
   try {
     return await (firstCalls.isHeld(route)

@@ -34,6 +34,11 @@ export interface QueryContext {
 export interface CommandContext<Events = unknown> {
   /** The key by which the command was routed; empty if it has none. */
   readonly key: string;
+  /**
+   * Who has called: the id in the token, or the option `caller` of the call. Undefined if there was
+   * none, and for a timer.
+   */
+  readonly caller?: string | undefined;
   /** The command's place in the log. Timers that fire together share one. */
   readonly entry: Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
   /** The log's time in milliseconds since 1970. It never goes back. */

@@ -133,7 +133,10 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
   if (blocker !== undefined) return journalFull(blocker);
   // The key may be that of a later version.
   const key = command.options?.key === undefined ? '' : call.key;
-  return runCommand(replica, { version, entry, ordinal: 0, key, timeMs }, call);
+  const { caller } = call;
+  // An upgraded journal is the lasting sign that earlier releases cannot replay this log.
+  if (caller !== undefined) replica.isUpgradeAsked = true;
+  return runCommand(replica, { version, entry, ordinal: 0, key, timeMs, caller }, call);
 }
 
 function applyStep(replica: Replica, entry: CommittedEntry): undefined {

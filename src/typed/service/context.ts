@@ -39,6 +39,7 @@ export interface Occasion {
   readonly ordinal: number;
   readonly key: string;
   readonly timeMs: number;
+  readonly caller?: string | undefined;
 }
 
 /**
@@ -67,6 +68,10 @@ export class Context implements CommandContext {
   get entry(): CommandEntry {
     const { partitionId, index, term, timestamp } = this.#occasion.entry;
     return { partitionId, index, term, timestamp };
+  }
+
+  get caller(): string | undefined {
+    return this.#occasion.caller;
   }
 
   get random(): CommandContext['random'] {

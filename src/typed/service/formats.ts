@@ -3,6 +3,7 @@
 // and otherwise a table.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { isCallerId } from '../../base/caller-id.ts';
 import { isJson } from '../../base/json-flaws.ts';
 import { jsonBytes, jsonIn } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
@@ -22,10 +23,14 @@ export interface Call {
   readonly lastVersion: number;
   /** One input for all these versions, or one for each. */
   readonly inputs: readonly unknown[];
+  /** Of a command. Earlier releases take such an entry for damaged: see the feature `callers`. */
+  readonly caller?: string | undefined;
 }
 
 /** @throws NotDataError */
-export function encodeCall({ name, key, firstVersion, lastVersion, inputs }: Call): Uint8Array {
+export function encodeCall(call: Call): Uint8Array {
+  const { name, firstVersion, lastVersion, inputs, caller } = call;
+  const key = caller === undefined ? call.key : [call.key, caller];
   // JSON has no `undefined`, and a call without input is common.
   const given = inputs.length === 1 && inputs[0] === undefined ? [] : inputs;
   const fields =
@@ -40,7 +45,9 @@ export function decodeCall(bytes: Uint8Array): Call {
   // A table begins with `[1`, and the JSON of a call with `["`.
   const fields = bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
   const list: readonly unknown[] = Array.isArray(fields) ? fields : [];
-  const [name, key, firstVersion, lastVersion] = list;
+  const [name, second, firstVersion, lastVersion] = list;
+  const isPair = Array.isArray(second) && second.length === 2 && isCallerId(second[1]);
+  const key: unknown = isPair ? second[0] : second;
   const inputs = list.slice(4);
   if (
     typeof name === 'string' &&
@@ -49,8 +56,10 @@ export function decodeCall(bytes: Uint8Array): Call {
     isVersion(lastVersion) &&
     firstVersion <= lastVersion &&
     (inputs.length <= 1 || inputs.length === lastVersion - firstVersion + 1)
-  )
-    return { name, key, firstVersion, lastVersion, inputs };
+  ) {
+    const call = { name, key, firstVersion, lastVersion, inputs };
+    return isPair ? { ...call, caller: second[1] as string } : call;
+  }
   throw new MalformedBytesError('the bytes are not a call');
 }
 

@@ -3,6 +3,7 @@
 // partition may be in.
 
 import { must } from '../../../base/assert.ts';
+import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
@@ -53,6 +54,8 @@ export interface Method {
   /** From this version on, the input of the newest version fits. */
   readonly sameSince: number;
   readonly counter: CallCounter;
+  /** What commands get as `context.caller`. */
+  readonly caller?: string;
   /** Makes the caller's result of a command's outcome, which may be a `Failure`. */
   readonly finish: (commit: CommitResult) => unknown;
   /** Checks a command again whose schema has drawn another key than at first. */
@@ -139,6 +142,7 @@ const roundsMax = 8;
 function write(method: Method, given: unknown, callOptions?: CallOptions): Promise<unknown> {
   try {
     const options = checkedOptions<CallOptions>(callOptions);
+    if (options.caller !== undefined) return writeAs(method, given, options);
     const parsing = parsedInput(method.operation, given);
     return isThenable(parsing)
       ? writeOnceParsed(method, given, parsing, options)
@@ -146,6 +150,13 @@ function write(method: Method, given: unknown, callOptions?: CallOptions): Promi
   } catch (error) {
     return Promise.reject(asError(error));
   }
+}
+
+/** @throws INVALID_ARGUMENT */
+function writeAs(method: Method, given: unknown, options: CallOptions): Promise<unknown> {
+  const { caller, ...rest } = { ...withRetry(options), caller: options.caller };
+  if (isCallerId(caller)) return write({ ...method, caller }, given, rest);
+  throw invalidArgument('caller', `caller must be ${aCallerId.expected}`);
 }
 
 async function writeOnceParsed(
@@ -232,7 +243,8 @@ function send(
   options: CallOptions,
 ): Promise<unknown> {
   const data = valid(encodeCall, call);
-  const all = options === noOptions ? retried : writeOptionsOf(pending, call, options);
+  const isUsual = options === noOptions && call.caller === undefined;
+  const all = isUsual ? retried : writeOptionsOf(pending, call, options);
   const { route } = pending;
   if (!firstCalls.isHeld(route)) return route.replicate(callType, data, all).then(finish);
   return firstCalls
@@ -256,6 +268,7 @@ function writeOptionsOf(
     ifRangeVersion,
     _fingerprint,
     _ageMs,
+    _hasCaller: call.caller !== undefined,
   };
   // The node refuses a misspelt name, and warns of any other.
   copyUnknownOptions(options, all);
@@ -270,8 +283,8 @@ function resultIn({ result }: CommitResult): unknown {
  * A repetition may reach a node with another version, or get other defaults from its schema. So
  * two calls are compared by what the caller has given.
  */
-function fingerprintOf({ name }: Call, given: unknown, input: unknown): Uint8Array {
-  const call = { name, key: '', firstVersion: 1, lastVersion: 1 };
+function fingerprintOf({ name, caller }: Call, given: unknown, input: unknown): Uint8Array {
+  const call = { name, key: '', firstVersion: 1, lastVersion: 1, caller };
   try {
     return encodeCall({ ...call, inputs: [given] });
   } catch {
@@ -369,9 +382,10 @@ export function isSettled(
   return (reached.get(route.partitionId) ?? 0) >= sameSince;
 }
 
-export function sameCall({ access, name, sameSince }: Method, key: string, input: unknown): Call {
+export function sameCall(method: Method, key: string, input: unknown): Call {
+  const { access, name, sameSince, caller } = method;
   const lastVersion = access.versions.newest.number;
-  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input] };
+  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input], caller };
 }
 
 interface Pending<Options> {
@@ -444,7 +458,14 @@ async function callAt(
       return { cause };
     }
   }
-  return { name, key, firstVersion: version, lastVersion: newest.number, inputs };
+  return {
+    name,
+    key,
+    firstVersion: version,
+    lastVersion: newest.number,
+    inputs,
+    caller: method.caller,
+  };
 }
 
 /** Asks the partition at the end of a route for its version, which is 0 until it has one. */

@@ -9,7 +9,10 @@ export type { Attempt };
 export type CallOptions = Pick<
   WriteOptions,
   'timeoutMs' | 'signal' | 'retry' | 'idempotencyKey' | 'sequence'
->;
+> & {
+  /** What the command gets as `context.caller`: 1 to 255 characters. */
+  readonly caller?: string | undefined;
+};
 
 export interface CommandMethod<Command> {
   /**
