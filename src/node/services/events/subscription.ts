@@ -244,11 +244,13 @@ export async function readPage(
   kind: 'probe' | 'records',
   ahead?: Spans,
 ): Promise<ReadPage | undefined> {
-  const { journals, consumer, cursor, from } = subscription;
+  const { journals, consumer, cursor, from, onIdle } = subscription;
   const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
   const query = { name: '_page', input, isShared: consumer === undefined };
-  // The present must include every write that was acknowledged before.
-  const isPresent = kind === 'probe' && from === 'now' && !hasBegun(cursor, range);
+  // The present must include every write that was acknowledged before. A caller of the port must
+  // learn at once of a node that is cut off, and turn to another.
+  const isPresent =
+    kind === 'probe' && (onIdle !== undefined || (from === 'now' && !hasBegun(cursor, range)));
   let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
   const isOdd = (page: Page | Loss): boolean =>
     typeof page === 'string' || (consumer !== undefined && page.claims === undefined);

@@ -1,0 +1,56 @@
+// The stream that carries the live queries and subscriptions of one client. `POST
+// /v1/services/stream` opens it with a list of them, and answers with server-sent events. The same
+// route changes the list, but only on the node that has the stream. Any node can open another with
+// the whole list, so a load balancer needs no sticky sessions.
+
+import type { KommanderError } from '../../base/errors.ts';
+import { type HttpErrorBody, httpStatusOf } from '../../base/http-errors.ts';
+
+export const streamPath = '/v1/services/stream';
+
+export const streamLimits = {
+  /** Live queries and subscriptions of one stream. */
+  sourcesMax: 10_000,
+  bodyBytesMax: 4_194_304,
+  /** Characters of one notice as JSON. */
+  noticeCharsMax: 8_388_608,
+} as const;
+
+/** A live query or a subscription. */
+export interface Source {
+  /** Never used twice in a stream. */
+  readonly id: number;
+  readonly kind: 'live' | 'subscription';
+  readonly service: string;
+  /** The live query, or the query with which a subscription begins. */
+  readonly name?: string | undefined;
+  /** By `packValue`. */
+  readonly input?: string | undefined;
+  readonly key?: string | undefined;
+  readonly after?: string | undefined;
+  readonly from?: 'first' | 'oldest' | 'now' | undefined;
+}
+
+/** With `stream`, the answer is `{ isChanged }`: false if this node has no such stream. */
+export interface StreamRequest {
+  /** From the event `open`. */
+  readonly stream?: string;
+  readonly add: readonly Source[];
+  readonly remove?: readonly number[];
+}
+
+/** The data of an event without a name. The first one for a source shows that it has begun. */
+export interface Notice {
+  readonly id: number;
+  /** By `packValue`: an answer, or an item without its cursor. */
+  readonly value?: string;
+  /** Comes without an item too, so that a quiet subscription can go on elsewhere. */
+  readonly cursor?: string;
+  /** The source has ended. */
+  readonly error?: HttpErrorBody;
+}
+
+/** Whether time or another node can help. */
+export function mayPass({ code, retryable }: KommanderError): boolean {
+  return retryable || httpStatusOf[code] >= 503;
+}

@@ -1,0 +1,82 @@
+// The public types of live queries and subscriptions through the client.
+
+import type { AnswerOf, Arguments, PublicNames, Schema } from '../../base/operation-types.ts';
+
+export interface FollowOptions {
+  /** Ends it with ABORTED. */
+  readonly signal?: AbortSignal | undefined;
+  /** Milliseconds without a node that serves it, then TRANSPORT_FAILED. Default: 60,000. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface RemoteLive<Query> {
+  /**
+   * The present answer, and a new one whenever it has changed, from whichever node is up. No answer
+   * is older than the one before it, and a slow reader gets only the latest.
+   *
+   * @throws QUEUE_FULL, TRANSPORT_FAILED, and as the query
+   */
+  live(...given: Arguments<Query, FollowOptions>): AsyncGenerator<AnswerOf<Query>, void>;
+}
+
+export interface RemoteSubscribeOptions<Query = string> extends FollowOptions {
+  /** Gives only the events of this key. Without it, the token must be allowed to read all keys. */
+  readonly key?: string | undefined;
+  /** The cursor of the last item that you have dealt with; null counts as none. */
+  readonly after?: string | null | undefined;
+  /** Where to begin if there is no cursor, as for `node.subscribe`. A query must be public. */
+  readonly from?:
+    | 'first'
+    | 'oldest'
+    | 'now'
+    | { readonly query: Query; readonly input?: unknown }
+    | undefined;
+}
+
+export interface EventService {
+  readonly queries: unknown;
+  readonly events: unknown;
+}
+
+type EventOf<Events> = {
+  readonly id: string;
+  readonly key: string;
+  readonly timeMs: number;
+} & (unknown extends Events
+  ? { readonly name: string; readonly data: unknown }
+  : {
+      [Name in keyof Events]: {
+        readonly name: Name;
+        readonly data: Events[Name] extends Schema<infer _, infer Data> ? Data : never;
+      };
+    }[keyof Events]);
+
+/** A public event, or the answer of the query in `from` for one partition. */
+export type RemoteItem<
+  Service extends EventService,
+  Query extends PublicNames<Service['queries']> = never,
+> = { readonly cursor: string } & (
+  | { readonly event: EventOf<Service['events']>; readonly state?: undefined }
+  | (Query extends unknown
+      ? {
+          readonly event?: undefined;
+          readonly state: {
+            readonly answer: AnswerOf<Service['queries'][Query]>;
+            readonly isFirst: boolean;
+          };
+        }
+      : never)
+);
+
+export interface RemoteSubscriptions {
+  /**
+   * The `publicEvents` of a service, each once and in order for each key, from whichever node is up.
+   * For `from: { query }`, give the query's name as the second type argument too.
+   *
+   * @throws CURSOR_GONE, PERMISSION_DENIED, ROUTE_NOT_FOUND, QUEUE_FULL, TRANSPORT_FAILED
+   */
+  subscribe<Service extends EventService, Query extends PublicNames<Service['queries']> = never>(
+    service: string,
+    options?: RemoteSubscribeOptions<NoInfer<Query>>,
+  ): AsyncGenerator<RemoteItem<Service, Query>, void>;
+}

@@ -1,0 +1,225 @@
+// The live queries and subscriptions of a client. A slow reader does not hold up the others: a live
+// query keeps only its latest answer, and a subscription leaves the stream until its items are taken.
+
+import { KommanderError } from '../../base/errors.ts';
+import type { OptionTable } from '../../base/option-table.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { aText, callRules, checkOptions } from '../core/arguments.ts';
+import type { Caller } from '../core/attempts.ts';
+import { alarm } from '../core/runtime.ts';
+import { aborted } from '../protocol/answers.ts';
+import { type Source, streamLimits } from '../protocol/streams.ts';
+import { unpackValue } from '../protocol/values.ts';
+import { ClientStream, malformedStream, type Reader } from './stream.ts';
+import type { FollowOptions, RemoteSubscribeOptions } from './stream-api.ts';
+
+/** A subscription with so many characters untaken leaves the stream. An item counts 256 more. */
+export const untakenCharsMax = 1_048_576;
+const defaultTimeoutMs = 60_000;
+
+type Wanted = Omit<Source, 'id'>;
+
+const subscribeRules: OptionTable<RemoteSubscribeOptions> = {
+  ...callRules,
+  key: aText,
+  after: { ...aText, allowsNull: true },
+  from: {
+    expected: 'first, oldest, now, or { query, input }',
+    accepts: (from) =>
+      isObject(from)
+        ? typeof from.query === 'string'
+        : from === 'first' || from === 'oldest' || from === 'now',
+  },
+};
+
+export class StreamReaders {
+  readonly #stream: ClientStream;
+  readonly #packInput: (given: unknown) => string;
+  readonly #open = new Set<Follower>();
+  /** What the open ones take in the request for a stream. */
+  #byteCount = 0;
+  #closed: KommanderError | undefined;
+
+  constructor(caller: Caller, packInput: (given: unknown) => string) {
+    this.#stream = new ClientStream(caller);
+    this.#packInput = packInput;
+  }
+
+  live(
+    { service, name }: { readonly service: string; readonly name: string },
+    given: unknown,
+    options: FollowOptions = {},
+  ): AsyncGenerator<unknown, void> {
+    return this.#follow(options, () => {
+      checkOptions(options, callRules);
+      return { kind: 'live', service, name, input: this.#packInput(given) };
+    });
+  }
+
+  subscribe(service: string, options: RemoteSubscribeOptions = {}): AsyncGenerator<unknown, void> {
+    return this.#follow(options, () => {
+      checkOptions(options, subscribeRules);
+      const { key, after, from } = options;
+      const place = { kind: 'subscription', service, key, after: after ?? undefined } as const;
+      if (typeof from !== 'object') return { ...place, from };
+      return { ...place, name: from.query, input: this.#packInput(from.input) };
+    });
+  }
+
+  close(): void {
+    const details = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
+    this.#closed = new KommanderError('the client is closed', details);
+    for (const follower of this.#open) follower.onEnd(this.#closed);
+  }
+
+  #follow(options: FollowOptions, wantedOf: () => Wanted): AsyncGenerator<unknown, void> {
+    const leaving = new AbortController();
+    const values = this.#values(options, wantedOf, leaving.signal);
+    const finish = values.return.bind(values);
+    // A generator would end only after the next notice, which may never come.
+    values.return = (value) => {
+      leaving.abort();
+      return finish(value);
+    };
+    return values;
+  }
+
+  async *#values(
+    options: FollowOptions,
+    wantedOf: () => Wanted,
+    leaving: AbortSignal,
+  ): AsyncGenerator<unknown, void> {
+    const wanted = wantedOf();
+    const { signal, timeoutMs = defaultTimeoutMs } = options;
+    const follower = new Follower(this.#stream, wanted, timeoutMs);
+    const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
+    const release = this.#admit(follower, wanted);
+    for (const each of [signal, leaving]) each?.addEventListener('abort', abort);
+    follower.onRelease = () => {
+      release();
+      signal?.removeEventListener('abort', abort);
+    };
+    try {
+      if (signal?.aborted) abort();
+      else this.#stream.add(follower);
+      for (;;) {
+        await follower.untilNews();
+        if (leaving.aborted) return;
+        if (signal?.aborted) throw aborted(signal, false);
+        yield follower.take();
+      }
+    } finally {
+      abort();
+    }
+  }
+
+  /** @returns what takes it back @throws QUEUE_FULL, NODE_CLOSED */
+  #admit(follower: Follower, wanted: Wanted): () => void {
+    const { sourcesMax, bodyBytesMax } = streamLimits;
+    const byteCount = new TextEncoder().encode(JSON.stringify(wanted)).length;
+    if (this.#closed !== undefined) throw this.#closed;
+    // The rest of a request is for ids and cursors.
+    const bytesMax = bodyBytesMax / 2;
+    if (this.#open.size >= sourcesMax || this.#byteCount + byteCount > bytesMax) {
+      const message = `a client has at most ${sourcesMax} live queries and subscriptions, with ${bytesMax} bytes of names and inputs; end some, or use another client`;
+      throw new KommanderError(message, { code: 'QUEUE_FULL' });
+    }
+    this.#open.add(follower);
+    this.#byteCount += byteCount;
+    return () => {
+      if (this.#open.delete(follower)) this.#byteCount -= byteCount;
+    };
+  }
+}
+
+/** One live query or subscription, with what it has got and its reader has not taken. */
+class Follower implements Reader {
+  onRelease = (): void => {};
+  readonly #stream: ClientStream;
+  readonly #wanted: Wanted;
+  readonly #timeoutMs: number;
+  #untaken: { readonly value: string; readonly cursor: string | undefined }[] = [];
+  #untakenChars = 0;
+  /** Includes the untaken items. */
+  #cursor: string | undefined;
+  #lastTaken: string | undefined;
+  #isPaused = false;
+  #end: KommanderError | undefined;
+  #reason: KommanderError | undefined;
+  #cancelAlarm: (() => void) | undefined;
+  #wake = (): void => {};
+
+  constructor(stream: ClientStream, wanted: Wanted, timeoutMs: number) {
+    this.#stream = stream;
+    this.#wanted = wanted;
+    this.#timeoutMs = timeoutMs;
+    this.#cursor = wanted.after;
+  }
+
+  source(): Wanted {
+    return { ...this.#wanted, after: this.#cursor };
+  }
+
+  onNotice(value: string | undefined, cursor: string | undefined): void {
+    this.#stopAlarm();
+    this.#cursor = cursor ?? this.#cursor;
+    if (value === undefined) return;
+    if (this.#wanted.kind === 'live')
+      this.#untaken = value === this.#lastTaken ? [] : [{ value, cursor }];
+    else {
+      this.#untaken.push({ value, cursor });
+      this.#untakenChars += value.length + 256;
+      this.#isPaused = this.#untakenChars >= untakenCharsMax;
+      if (this.#isPaused) this.#stream.remove(this);
+    }
+    this.#wake();
+  }
+
+  onGap(reason: KommanderError | undefined): void {
+    this.#reason = reason ?? this.#reason;
+    this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
+      const what = this.#wanted.kind === 'live' ? 'live query' : 'subscription';
+      const why = this.#reason?.message ?? 'check the URLs, and that any proxy passes streams on';
+      const message = `no node has served the ${what} for ${this.#timeoutMs} ms: ${why}`;
+      this.onEnd(new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#reason }));
+    });
+  }
+
+  onEnd(error: KommanderError): void {
+    this.#end ??= error;
+    this.#stopAlarm();
+    this.#stream.remove(this);
+    this.onRelease();
+    this.#wake();
+  }
+
+  async untilNews(): Promise<void> {
+    if (this.#isPaused && this.#untaken.length === 0 && this.#end === undefined) {
+      this.#isPaused = false;
+      this.#stream.add(this);
+    }
+    while (this.#untaken.length === 0 && this.#end === undefined)
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+  }
+
+  /** @throws what has ended it, once all is taken */
+  take(): unknown {
+    const { value, cursor } = this.#untaken.shift() ?? { value: undefined };
+    if (value === undefined) throw this.#end;
+    this.#lastTaken = value;
+    this.#untakenChars -= value.length + 256;
+    try {
+      const taken = unpackValue(value);
+      return this.#wanted.kind === 'live' ? taken : { ...(taken as object), cursor };
+    } catch (cause) {
+      throw malformedStream(cause);
+    }
+  }
+
+  #stopAlarm(): void {
+    this.#cancelAlarm?.();
+    [this.#cancelAlarm, this.#reason] = [undefined, undefined];
+  }
+}

@@ -1,0 +1,229 @@
+// The one stream of a client, which outlives its connections. A change of its readers is sent to the
+// node that has it. If that fails, or the node does, another connection begins with all of them.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { checkedToken } from '../core/arguments.ts';
+import type { Caller } from '../core/attempts.ts';
+import { callServers, pauseMsOf } from '../core/calling.ts';
+import { type SentEvent, sentEvents } from '../core/event-stream.ts';
+import { afterTurn, alarm, pause, stopwatch } from '../core/runtime.ts';
+import { type Reply, send } from '../core/sending.ts';
+import { noteFailure, type Server } from '../core/servers.ts';
+import { errorIn, errorOf, type Fields, fieldsIn, timePassed } from '../protocol/answers.ts';
+import { mayPass, type Source, type StreamRequest, streamPath } from '../protocol/streams.ts';
+
+/** A live query or a subscription, as the stream sees it. */
+export interface Reader {
+  /** Where it stands now. */
+  source(): Omit<Source, 'id'>;
+  onNotice(value: string | undefined, cursor: string | undefined): void;
+  /** It has lost its node, until the next notice. */
+  onGap(reason: KommanderError | undefined): void;
+  onEnd(error: KommanderError): void;
+}
+
+/** After a connection that has lasted so long, the next one begins without a pause. */
+const healthyMs = 15_000;
+/** If a node cannot serve one reader, the others get so long before the next node is tried. */
+const moveMs = 1_000;
+/** Milliseconds for the answer to a change. */
+const changeMsMax = 2_000;
+/** A load balancer may need several tries to find the node. Beginning anew costs more readers more. */
+const changeTries = { max: 8, readersForEach: 8 } as const;
+const headers = { 'content-type': 'application/json' };
+
+interface Connection {
+  readonly ending: AbortController;
+  /** What the node has, or is being told. */
+  readonly readers: Map<number, Reader>;
+  readonly ids: Map<Reader, number>;
+  nextId: number;
+  /** What the node is yet to be told. */
+  readonly added: Set<Reader>;
+  removed: number[];
+  isChanging: boolean;
+  server?: Server;
+  /** Its id on the node. */
+  stream?: string;
+  cancelMove?: () => void;
+}
+
+export class ClientStream {
+  readonly #caller: Caller;
+  readonly #readers = new Set<Reader>();
+  #connection: Connection | undefined;
+  #isRunning = false;
+  /** Fires when the last reader has gone. */
+  #idle = new AbortController();
+
+  constructor(caller: Caller) {
+    this.#caller = caller;
+  }
+
+  add(reader: Reader): void {
+    this.#readers.add(reader);
+    reader.onGap(undefined);
+    this.#connection?.added.add(reader);
+    if (this.#isRunning) void this.#change();
+    else void this.#run();
+  }
+
+  remove(reader: Reader): void {
+    const connection = this.#connection;
+    if (!this.#readers.delete(reader)) return;
+    const id = connection?.ids.get(reader);
+    connection?.added.delete(reader);
+    if (connection !== undefined && id !== undefined) {
+      connection.ids.delete(reader);
+      connection.readers.delete(id);
+      connection.removed.push(id);
+    }
+    if (this.#readers.size > 0) return void this.#change();
+    connection?.ending.abort();
+    this.#idle.abort();
+  }
+
+  /** Never rejects. It ends with the last reader, and so does not keep a process alive. */
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    for (let failedCount = 0; this.#readers.size > 0; ) {
+      await new Promise<void>(afterTurn);
+      const ageMs = stopwatch();
+      const connection = newConnection();
+      this.#connection = connection;
+      this.#idle = new AbortController();
+      const error = await this.#follow(connection).catch((thrown: unknown) => thrown);
+      const isReplaced = connection.ending.signal.aborted;
+      connection.ending.abort();
+      connection.cancelMove?.();
+      this.#connection = undefined;
+      const reason = !isReplaced && isKommanderError(error) ? error : undefined;
+      // A stream that has lost its token is opened again, because a function may give a new one.
+      const isFinal = reason === undefined || (!mayPass(reason) && connection.server === undefined);
+      for (const reader of [...this.#readers]) {
+        if (isReplaced || !isFinal) reader.onGap(reason);
+        else reader.onEnd(error as KommanderError);
+      }
+      if (isReplaced) continue;
+      if (connection.server !== undefined) noteFailure(connection.server);
+      failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
+      await pause(pauseMsOf(failedCount), this.#idle.signal);
+    }
+    this.#isRunning = false;
+  }
+
+  /** @throws why the connection has ended */
+  async #follow(connection: Connection): Promise<never> {
+    const caller = this.#caller;
+    const { signal } = connection.ending;
+    if (this.#readers.size === 0) connection.ending.abort();
+    const request = {
+      method: 'POST',
+      path: () => streamPath,
+      headers: () => headers,
+      body: JSON.stringify({ add: sourcesOf(connection, this.#readers) } satisfies StreamRequest),
+      take: streamIn,
+    } as const;
+    signal.throwIfAborted();
+    // Only `fetch` gives a stream.
+    const limits = { signal, timeoutMs: caller.attemptMs };
+    const streaming = { ...caller, fetch: caller.fetch ?? fetch };
+    const { server, body } = await callServers(streaming, request, limits);
+    connection.server = server;
+    if (signal.aborted) await body.cancel();
+    signal.throwIfAborted();
+    for await (const event of sentEvents(server.url, body, signal)) {
+      if (signal.aborted) break;
+      if (event.event === 'failure') throw errorIn(server.url, 200, event.data ?? '');
+      if (event.event === 'open') {
+        connection.stream = event.data ?? '';
+        void this.#change();
+      } else if (event.event === undefined) takeNotice(connection, event);
+    }
+    const message = `the stream from ${server.url} has ended or fallen silent: check the node, and that any proxy passes streams on`;
+    throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
+  }
+
+  /** Never rejects. */
+  async #change(): Promise<void> {
+    const connection = this.#connection;
+    if (connection?.stream === undefined || connection.isChanging) return;
+    const { stream, added, ending } = connection;
+    connection.isChanging = true;
+    await new Promise<void>(afterTurn);
+    while (added.size + connection.removed.length > 0 && !ending.signal.aborted) {
+      const change = { stream, add: sourcesOf(connection, added), remove: connection.removed };
+      added.clear();
+      connection.removed = [];
+      if (!(await this.#tryTell(connection, change))) ending.abort();
+    }
+    connection.isChanging = false;
+  }
+
+  async #tryTell({ server, ending }: Connection, change: StreamRequest): Promise<boolean> {
+    const { token, fetch } = this.#caller;
+    const body = JSON.stringify(change);
+    const tryCount = Math.min(changeTries.max, this.#readers.size / changeTries.readersForEach);
+    let cancel = (): void => {};
+    try {
+      for (let count = 0; count <= tryCount; count++) {
+        const credentials = token && { authorization: `Bearer ${checkedToken(token)}` };
+        const message = { method: 'POST', path: streamPath, body };
+        const all = { ...headers, ...credentials };
+        const sending = send(fetch, server as Server, { ...message, headers: all });
+        cancel();
+        cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timePassed(changeMsMax)));
+        const { isChanged } = fieldsIn(await (await sending.reply).text());
+        if (isChanged !== false) return isChanged === true;
+      }
+    } catch {
+      // The next connection meets the error again if it lasts, and reports it.
+    } finally {
+      cancel();
+    }
+    return false;
+  }
+}
+
+function newConnection(): Connection {
+  return {
+    ...{ ending: new AbortController(), readers: new Map(), ids: new Map(), nextId: 0 },
+    ...{ added: new Set(), removed: [], isChanging: false },
+  };
+}
+
+function sourcesOf(connection: Connection, readers: Iterable<Reader>): Source[] {
+  return Array.from(readers, (reader) => {
+    const id = connection.nextId++;
+    connection.readers.set(id, reader);
+    connection.ids.set(reader, id);
+    return { id, ...reader.source() };
+  });
+}
+
+async function streamIn({ headers, body }: Reply, server: Server) {
+  if (body && headers.get('content-type')?.startsWith('text/event-stream')) return { server, body };
+  await body?.cancel();
+  return undefined;
+}
+
+function takeNotice(connection: Connection, { data = '' }: SentEvent): void {
+  const { readers, server, ending } = connection;
+  const { id, value, cursor, error: fields } = fieldsIn(data);
+  const reader = readers.get(id as number);
+  const text = (given: unknown): string | undefined =>
+    typeof given === 'string' ? given : undefined;
+  if (reader === undefined) return;
+  if (fields === undefined) return reader.onNotice(text(value), text(cursor));
+  const error = errorOf(Object(fields) as Fields) ?? malformedStream();
+  if (!mayPass(error) || error.code === 'QUEUE_FULL') return reader.onEnd(error);
+  reader.onGap(error);
+  noteFailure(server as Server, false);
+  connection.cancelMove ??= alarm(moveMs, undefined, () => ending.abort());
+}
+
+export function malformedStream(cause?: unknown): KommanderError {
+  const message =
+    'the stream has something that no node sends: check any proxy in front of the node';
+  return new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
+}

@@ -1,0 +1,39 @@
+// What all streams of a port may hold together. The last quarter of each limit is kept for callers
+// that have little, so that one caller cannot lock out the others.
+
+import { KommanderError } from '../../base/errors.ts';
+
+export const portLimits = {
+  /** Each counts towards `requestsMax` too. */
+  streams: 2_000,
+  'live queries and subscriptions': 100_000,
+  /** Of their requests, and of what their readers have not taken yet. */
+  'bytes for streams': 67_108_864,
+} as const;
+
+export type Good = keyof typeof portLimits;
+
+export class StreamBudget {
+  /** By good, and by good and caller. */
+  readonly #used = new Map<string, number>();
+
+  /** @throws QUEUE_FULL */
+  take(good: Good, holder: string, amount: number): void {
+    const max = portLimits[good];
+    const isModest = (this.#used.get(`${good} ${holder}`) ?? 0) + amount <= max / 100;
+    const allowed = isModest ? max : (max * 3) / 4;
+    if ((this.#used.get(good) ?? 0) + amount > allowed) {
+      const message = `this node has no room beyond ${allowed} ${good}; end some, or use another node`;
+      throw new KommanderError(message, { code: 'QUEUE_FULL' });
+    }
+    this.giveBack(good, holder, -amount);
+  }
+
+  giveBack(good: Good, holder: string, amount: number): void {
+    for (const name of [good, `${good} ${holder}`]) {
+      const rest = (this.#used.get(name) ?? 0) - amount;
+      if (rest === 0) this.#used.delete(name);
+      else this.#used.set(name, rest);
+    }
+  }
+}

@@ -1,0 +1,282 @@
+// The routes of live queries and subscriptions: the stream of `kommander/client`, and one live query
+// with plain JSON. Each source is admitted like a call.
+
+import { randomUUID } from 'node:crypto';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorFields } from '../../base/http-errors.ts';
+import type { Rule } from '../../base/option-table.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { harmless } from '../../base/shown-json.ts';
+import {
+  type Notice,
+  type Source,
+  type StreamRequest,
+  streamLimits,
+} from '../../client/protocol/streams.ts';
+import { packValue } from '../../client/protocol/values.ts';
+import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
+import { liveOf } from '../../node/services/events/live.ts';
+import type { InnerOptions } from '../../node/services/events/subscribe-options.ts';
+import { reasonOf } from '../../typed/commands/thrown.ts';
+import { beginnings } from '../../typed/service/pages.ts';
+import type { Caller } from '../caller.ts';
+import { checkFields } from '../fields.ts';
+import type { HttpContext, RouteGroup } from '../group.ts';
+import {
+  type Admitted,
+  admitCall,
+  checkAllowed,
+  type ServedService,
+  type ServedServices,
+  serveServices,
+  serviceNamed,
+} from './access.ts';
+import { inputIn, plainJson } from './plain.ts';
+import { answerText, givenIn, queryFailed } from './running.ts';
+import { type Feeder, Stream, type StreamPort } from './stream.ts';
+import { StreamBudget } from './stream-limits.ts';
+
+interface ServedStreams extends ServedServices, StreamPort {
+  /** Those of `kommander/client`, by their ids. */
+  readonly streams: Map<string, Stream>;
+}
+
+export const streamRoutes: RouteGroup<ServedStreams> = {
+  routes: {
+    'POST /v1/services/stream': { answer: openOrChange, openTo: 'key-holders' },
+    'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },
+  },
+  parameters: { service: '[^/]+', operation: '[^/]+' },
+  open: (served) => ({ ...serveServices(served), budget: new StreamBudget(), streams: new Map() }),
+};
+
+/** Milliseconds for which a partition may be unavailable. Another node may reach it. */
+const timeoutMs = 5_000;
+/** Sources of one request whose schemas and hooks run at a time. */
+const admittedCountMax = 64;
+
+const aText: Rule = { expected: 'text', accepts: (text) => typeof text === 'string' };
+const aList = (accepts: (item: unknown) => boolean, what: string): Rule => ({
+  expected: `a list of at most ${streamLimits.sourcesMax} ${what}`,
+  accepts: (list) =>
+    Array.isArray(list) && list.length <= streamLimits.sourcesMax && list.every(accepts),
+});
+const isSource = (source: unknown): boolean =>
+  isObject(source) && 'id' in source && 'kind' in source && 'service' in source;
+const requestRules = new Map(
+  Object.entries({
+    stream: aText,
+    add: aList(isSource, 'objects with id, kind and service'),
+    remove: aList(Number.isSafeInteger, 'ids'),
+  }),
+);
+const sourceRules = new Map(
+  Object.entries<Rule>({
+    ...{ service: aText, name: aText, input: aText, key: aText, after: aText },
+    id: { min: 0, max: Number.MAX_SAFE_INTEGER },
+    kind: { choices: ['live', 'subscription'] },
+    from: { choices: beginnings },
+  }),
+);
+
+/** @throws INVALID_ARGUMENT */
+export function parseStreamRequest(body: Uint8Array): StreamRequest {
+  const given = jsonOf(body);
+  if (!isObject(given) || !('add' in given))
+    throw invalidArgument(
+      'body',
+      'this route is for kommander/client; call GET /v1/services/SERVICE/QUERY/live instead',
+    );
+  checkFields(given, requestRules);
+  const request = given as object as StreamRequest;
+  for (const source of request.add) checkFields({ ...source }, sourceRules);
+  return request;
+}
+
+async function openOrChange(state: ServedStreams, context: HttpContext): Promise<Answer> {
+  parseQuery(context.query, []);
+  const body = await context.readBody(streamLimits.bodyBytesMax);
+  const { stream: known, add, remove = [] } = parseStreamRequest(body);
+  if (known !== undefined) {
+    const stream = state.streams.get(known);
+    // Only the token of the stream is checked while it lasts.
+    const isChanged =
+      stream !== undefined && stream.authorization === context.headers.authorization;
+    if (isChanged) {
+      for (const id of remove) stream.remove(id);
+      void addAll({ state, stream, caller: context.caller }, add);
+    }
+    return jsonAnswer(200, { isChanged });
+  }
+  const id = randomUUID();
+  const stream = new Stream(state, context, () => state.streams.delete(id));
+  state.streams.set(id, stream);
+  const answer = stream.answer(`event: open\ndata: ${id}\n\n`, body.byteLength);
+  void addAll({ state, stream, caller: context.caller }, add);
+  return answer;
+}
+
+interface Adding {
+  readonly state: ServedStreams;
+  readonly stream: Stream;
+  readonly caller: Caller;
+}
+
+/** Never rejects. All are counted at once, so that a later request can remove any of them. */
+async function addAll(adding: Adding, sources: readonly Source[]): Promise<void> {
+  const { stream } = adding;
+  const added = sources.flatMap((source) => {
+    const { id, service, name, input, key, after } = source;
+    try {
+      return { source, feeder: stream.add(id, [service, name, input, key, after].join('').length) };
+    } catch (error) {
+      tellError(stream, id, error);
+      return [];
+    }
+  });
+  const rest = added.values();
+  const work = async (): Promise<void> => {
+    for (const { source, feeder } of rest) {
+      const fail = (error: unknown): void => {
+        if (feeder.ending.signal.aborted) return;
+        stream.remove(feeder.id);
+        tellError(stream, feeder.id, error);
+      };
+      if (feeder.ending.signal.aborted) continue;
+      const admit = source.kind === 'live' ? admitLive : admitSubscription;
+      await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(added.length, admittedCountMax) }, work));
+}
+
+function tellError(stream: Stream, id: number, thrown: unknown): void {
+  try {
+    void stream.write(noticeText({ id, error: errorFields(stream.shown(thrown)) }));
+  } catch (error) {
+    stream.end(error);
+  }
+}
+
+function noticeText(notice: Notice): string {
+  return eventText(harmless(JSON.stringify(notice)));
+}
+
+/** @throws REQUEST_REFUSED */
+function eventText(json: string): string {
+  if (json.length <= streamLimits.noticeCharsMax) return `data: ${json}\n\n`;
+  throw queryFailed(`a stream takes answers of up to ${streamLimits.noticeCharsMax} characters`);
+}
+
+type Run = () => Promise<void>;
+
+async function admitLive(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
+  const { state, stream, caller } = adding;
+  const { id, name = '', input = '' } = source;
+  const service = serviceNamed(state, source.service);
+  const admitted = await admitQuery(service, caller, { name, given: givenIn(input) });
+  return () =>
+    runLive({ stream, feeder, admitted }, (answer) =>
+      noticeText({ id, value: answerText(answer, packValue) }),
+    );
+}
+
+/** @throws INVALID_ARGUMENT, and as `admitCall` */
+async function admitQuery(...[service, caller, call]: Parameters<typeof admitCall>) {
+  if (service.methods.get(call.name)?.kind !== 'commands')
+    return await admitCall(service, caller, call);
+  throw invalidArgument('name', `${call.name} is a command, and only a query can be followed`);
+}
+
+async function runLive(
+  { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: Admitted },
+  textOf: (answer: unknown) => string,
+): Promise<void> {
+  const { service, method, given, input, key } = admitted;
+  const limits = { timeoutMs, signal: feeder.ending.signal };
+  feeder.check = checkOf(service, method.operation.options?.key && key);
+  try {
+    for await (const answer of liveOf(method)(given, limits, { value: input }))
+      await stream.write(textOf(answer), feeder);
+  } catch (error) {
+    throw combineError(error);
+  }
+}
+
+/** Of the application's code, only `combine` throws on this node. */
+function combineError(error: unknown): KommanderError {
+  return isKommanderError(error) ? error : queryFailed(`combine has thrown: ${reasonOf(error)}`);
+}
+
+function checkOf({ name }: ServedService, key: string | undefined): (caller: Caller) => void {
+  return (caller) => caller.checkService('read', name, key);
+}
+
+async function admitSubscription(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
+  const { state, stream, caller } = adding;
+  const { id, name, key, after } = source;
+  const service = serviceNamed(state, source.service);
+  const { publicEvents = [] } = service.definition;
+  if (publicEvents.length === 0) {
+    const message = `the service "${service.name}" has no public events; name them in publicEvents`;
+    throw new KommanderError(message, { code: 'ROUTE_NOT_FOUND' });
+  }
+  await checkAllowed(service, caller, { kind: 'subscription', name: '', input: undefined, key });
+  const given = givenIn(source.input ?? '');
+  const first = name === undefined ? undefined : await admitQuery(service, caller, { name, given });
+  const from = name === undefined ? (source.from ?? 'first') : { query: name, input: given };
+  let sentCursor: string | undefined;
+  const _onIdle: InnerOptions['_onIdle'] = (cursorNow) => {
+    feeder.onKeepAlive = () => {
+      const cursor = cursorNow();
+      if (cursor !== sentCursor) void stream.write(noticeText({ id, cursor }), feeder);
+      sentCursor = cursor;
+    };
+    if (sentCursor === undefined) feeder.onKeepAlive();
+  };
+  const options = { key, after, from, timeoutMs, signal: feeder.ending.signal, _onIdle };
+  feeder.check = checkOf(service, key);
+  return async () => {
+    const items = state.node.subscribe(service.machine as never, options as never);
+    for await (const { event, state: part, cursor } of items as AsyncIterable<Item>) {
+      if (event !== undefined && !publicEvents.includes(event.name)) continue;
+      const item = part ? { state: { ...part, answer: combined(first, part.answer) } } : { event };
+      sentCursor = cursor;
+      await stream.write(noticeText({ id, value: answerText(item, packValue), cursor }), feeder);
+    }
+  };
+}
+
+interface Item {
+  readonly event?: { readonly name: string };
+  readonly state?: { readonly answer: unknown };
+  readonly cursor: string;
+}
+
+/** A part may hold what `combine` keeps from callers. @throws REQUEST_REFUSED */
+function combined(query: Admitted | undefined, part: unknown): unknown {
+  const combine = query?.method.operation.options?.combine;
+  try {
+    return combine === undefined ? part : combine([part], query?.input);
+  } catch (error) {
+    throw combineError(error);
+  }
+}
+
+async function livePlainly(state: ServedStreams, context: HttpContext): Promise<Answer> {
+  const { caller, captured, further, query } = context;
+  const service = serviceNamed(state, percentDecoded(captured) ?? captured);
+  const name = percentDecoded(further[0] ?? '') ?? '';
+  const { input = '' } = parseQuery(query, ['input']);
+  const admitted = await admitQuery(service, caller, { name, given: inputIn(Buffer.from(input)) });
+  if (context.method === 'HEAD') return { status: 200, body: '' };
+  const stream = new Stream(state, context);
+  // An `EventSource` comes back after so many milliseconds.
+  const answer = stream.answer('retry: 1000\n\n', input.length);
+  const run = async (): Promise<void> =>
+    await runLive({ stream, feeder: stream.add(0, 0), admitted }, (each) =>
+      eventText(answerText(each, plainJson)),
+    );
+  run().catch((error: unknown) => stream.end(error));
+  return answer;
+}
