@@ -3,6 +3,7 @@
 import type { ScheduleStatus } from '../recipes/schedules/schedule.ts';
 import type { SharedRecipes } from '../recipes/shared.ts';
 import type { AnyService, RemoteService } from './services/api.ts';
+import type { RemoteSubscriptions } from './services/stream-api.ts';
 
 export interface ClientOptions {
   /**
@@ -266,7 +267,7 @@ export interface ServerStatus {
 }
 
 /** Every call tries the servers until its time-out, and fails with a `KommanderError`. */
-export interface Client extends SharedRecipes {
+export interface Client extends SharedRecipes, RemoteSubscriptions {
   /**
    * The [public commands and queries](docs/build/client.md) of a service, as methods. Nothing is
    * sent before a call, so a wrong name fails only then, with ROUTE_NOT_FOUND.
@@ -321,8 +322,9 @@ export interface Client extends SharedRecipes {
   status(options?: CallOptions): Promise<ServerStatus>;
   /**
    * Stops the workers and schedules and waits for them, then ends the waits for locks, leaders and
-   * jobs with NODE_CLOSED. Held locks and leases are no longer renewed, but not released, because
-   * their work may still run. A client that holds and awaits nothing needs no closing.
+   * jobs, the live queries and the subscriptions with NODE_CLOSED. Held locks and leases are no
+   * longer renewed, but not released, because their work may still run. A client that holds and
+   * awaits nothing needs no closing.
    */
   close(): Promise<void>;
 }

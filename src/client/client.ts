@@ -16,7 +16,10 @@ import { deleteRange, transact } from './keys/transactions.ts';
 import { watchKeys } from './keys/watching.ts';
 import { importLines, writeOnce } from './keys/writing.ts';
 
-export type KeyClient = Omit<Client, keyof SharedRecipes | 'listSchedules' | 'service'>;
+export type KeyClient = Omit<
+  Client,
+  keyof SharedRecipes | 'listSchedules' | 'service' | 'subscribe'
+>;
 
 /** The methods for keys, and what the recipes share with them. @throws INVALID_OPTION */
 export function clientParts(clientOptions: ClientOptions): {

@@ -11,6 +11,7 @@ export type * from './api.ts';
 export { type ErrorCode, isKommanderError, KommanderError } from './index.ts';
 export type { RemoteService } from './services/api.ts';
 export { createToken, type TokenOptions } from './services/tokens.ts';
+export type { RemoteItem } from './services/stream-api.ts';
 
 /**
  * A client of the cluster at `urls`. Keep it: it learns where the leaders are.
@@ -19,12 +20,14 @@ export { createToken, type TokenOptions } from './services/tokens.ts';
 export function createClient(options: ClientOptions): Client {
   const { keys, state, owner } = clientParts(options);
   const recipes = recipesOf(state, owner);
+  const services = servicesOf(state);
   async function close(): Promise<void> {
+    services.close();
     try {
       await recipes.close();
     } finally {
       await keys.close();
     }
   }
-  return { ...recipes, ...keys, ...servicesOf(state), close };
+  return { ...recipes, ...keys, ...services, close };
 }

@@ -7,6 +7,7 @@ import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { serviceDecoders } from './service-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
+import { streamDecoders } from './stream-decoders.ts';
 import { typedDecoders } from './typed-decoders.ts';
 import { wireDecoders } from './wire-decoders.ts';
 
@@ -19,6 +20,7 @@ export const decoders: readonly Decoder[] = [
   ...ledgerDecoders,
   ...serverDecoders,
   ...serviceDecoders,
+  ...streamDecoders,
 ];
 
 /** Exported functions called `decode…`, `read…` or `parse…` that no entry covers, and why. */

@@ -31,7 +31,7 @@ import { aLeaseId, keyTtls, leaseTtls } from '../protocol/lifetimes.ts';
 type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch' | 'owner'>;
 
 const aDuration = { min: 1, max: timerMsMax };
-const aText: TestRule = { expected: 'a string without lone surrogates', accepts: isText };
+export const aText: TestRule = { expected: 'a string without lone surrogates', accepts: isText };
 
 export const clientOptionTable: OptionTable<ClientSettings> = {
   urls: { expected: 'a list of URLs', accepts: Array.isArray, isRequired: true, isSecret: true },

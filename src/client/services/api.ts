@@ -7,6 +7,7 @@ import type {
   PublicNames,
   ResultOf,
 } from '../../base/operation-types.ts';
+import type { RemoteLive } from './stream-api.ts';
 
 export interface AnyService {
   readonly commands: unknown;
@@ -56,5 +57,6 @@ export type RemoteQuery<Query> = (
 export type RemoteService<Service extends AnyService> = {
   readonly [Name in PublicNames<Service['commands']>]: RemoteCommand<Service['commands'][Name]>;
 } & {
-  readonly [Name in PublicNames<Service['queries']>]: RemoteQuery<Service['queries'][Name]>;
+  readonly [Name in PublicNames<Service['queries']>]: RemoteQuery<Service['queries'][Name]> &
+    RemoteLive<Service['queries'][Name]>;
 };

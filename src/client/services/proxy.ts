@@ -13,6 +13,8 @@ import type { CommandOptions, QueryOptions } from './api.ts';
 import { callAlone, type Remote } from './calls.ts';
 import { callInGroup } from './grouping.ts';
 import { ServiceRoutes } from './routes.ts';
+import type { FollowOptions } from './stream-api.ts';
+import { StreamReaders } from './stream-readers.ts';
 
 type Options = CommandOptions & QueryOptions;
 
@@ -25,21 +27,27 @@ const optionRules: OptionTable<Options> = {
 /** The services of a client, and the methods of each, that are kept. Names may come from users. */
 export const keptNamesMax = 1_024;
 
-export function servicesOf(writer: Writer): Pick<Client, 'service'> {
+export function servicesOf(
+  writer: Writer,
+): Pick<Client, 'service' | 'subscribe'> & { close(): void } {
+  const readers = new StreamReaders(writer, packInput);
   const proxyOf = remembering((service) =>
-    newProxy({ writer, service, routes: new ServiceRoutes() }),
+    newProxy({ writer, service, routes: new ServiceRoutes() }, readers),
   );
   return {
-    service(name) {
-      if (typeof name !== 'string' || !/^[ -~]{1,255}$/.test(name))
-        throw invalidArgument('name', 'give the name that the service has in the option machines');
-      return proxyOf(name) as never;
-    },
+    service: (name) => proxyOf(checkedName(name)) as never,
+    subscribe: (name, options) => readers.subscribe(checkedName(name), options as never) as never,
+    close: () => readers.close(),
   };
 }
 
-function newProxy(remote: Remote): object {
-  const method = remembering((name) => methodOf(remote, name));
+function checkedName(name: unknown): string {
+  if (typeof name === 'string' && /^[ -~]{1,255}$/.test(name)) return name;
+  throw invalidArgument('name', 'give the name that the service has in the option machines');
+}
+
+function newProxy(remote: Remote, readers: StreamReaders): object {
+  const method = remembering((name) => methodOf(remote, name, readers));
   return new Proxy(Object.freeze({}), {
     // Promises, loggers and frameworks look for such properties, and would call what they find.
     get: (target, name) =>
@@ -50,10 +58,12 @@ function newProxy(remote: Remote): object {
 }
 
 /** Everything that a command or a query offers, since the name may be either. */
-function methodOf(remote: Remote, name: string): object {
+function methodOf(remote: Remote, name: string, readers: StreamReaders): object {
   const method = (given: unknown, options?: Options) => call(remote, name, given, options);
   const attempt: typeof method = (given, options) => attempted(method(given, options));
-  return Object.assign(method, { attempt });
+  const live = (given: unknown, options?: FollowOptions) =>
+    readers.live({ service: remote.service, name }, given, options);
+  return Object.assign(method, { attempt, live });
 }
 
 async function call(

@@ -37,7 +37,7 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
 }
 
 /** @throws INVALID_ARGUMENT */
-function inputIn(body: Uint8Array): unknown {
+export function inputIn(body: Uint8Array): unknown {
   if (body.byteLength === 0) return undefined;
   if (jsonOf(body) === undefined)
     throw invalidArgument('body', 'the body must be the input as JSON; a text needs its quotes');
@@ -48,7 +48,7 @@ function inputIn(body: Uint8Array): unknown {
 }
 
 /** Throws for a cycle. A `Date` is ISO 8601 already. */
-function plainJson(result: unknown): string {
+export function plainJson(result: unknown): string {
   function plain(this: Record<string, unknown>, name: string, value: unknown): unknown {
     // A Buffer has a JSON of its own, which `value` is.
     const own = this[name];

@@ -84,7 +84,7 @@ export function verdictOf(
   }
 }
 
-function queryFailed(reason: string): KommanderError {
+export function queryFailed(reason: string): KommanderError {
   const details = { reason };
   return new KommanderError(`the query failed: ${reason}`, { code: 'REQUEST_REFUSED', details });
 }
