@@ -17,6 +17,7 @@ const root = path.dirname(import.meta.dirname);
 const timeExceptions: Readonly<Record<string, string>> = {
   'src/client/core/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
+  'src/cli/remote/once.ts': 'draws the idempotency key of a command',
   'src/cli/demo/': 'drives real processes from outside, and measures them',
   'src/http/api.ts': 'bounds how long real sockets may take to drain',
   'src/server/keys/routes/leases.ts': 'draws the id of a lease, which is its secret',

@@ -5,6 +5,7 @@
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
+import { isForOperators } from '../typed/service/answering.ts';
 import type { Host } from './host.ts';
 import { isGettingReplicas } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
@@ -39,6 +40,7 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
       return { index, term, timestamp, resultJson: jsonOf(result) };
     },
     async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
+      if (isForOperators(query)) throw refused('query', undefined);
       const read = checkedRead(host.replicas, {
         consistency,
         maxStalenessMs,

@@ -178,7 +178,7 @@ function bound(value: unknown, position: number): SQLInputValue {
   return Object.fromEntries(fields) as never;
 }
 
-function boundValue(value: unknown): SQLInputValue {
+export function boundValue(value: unknown): SQLInputValue {
   switch (typeof value) {
     case 'string':
       // Some versions of Node.js read a text only up to its first NUL.

@@ -43,6 +43,7 @@ export function sqlite(options: SqliteOptions): () => Database {
     canSplit,
     schema: checkedSchema(checked),
     check: checkMigration,
+    tools: async () => (await import('./operators/tools.ts')).tableTools,
     open: (versions, instance) => new SqliteStore(versions, instance, canSplit),
   };
   // By `_shape`, `kommander serve --watch` tells that the tables were edited.

@@ -16,7 +16,7 @@ export interface Move {
 }
 
 const rowsPerTurn = 512;
-const rowidNames = [rowid, 'rowid', 'oid'];
+export const rowidNames: readonly string[] = [rowid, 'rowid', 'oid'];
 
 /** Deletes the rows in the range. */
 export function deleteRows(move: Move): Promise<void> {
@@ -78,7 +78,7 @@ async function forRows(
 }
 
 /** A column of the application hides the name of the rowid that it has. */
-function addressOf(table: Table): Pick<Table, 'identity' | 'order'> {
+export function addressOf(table: Table): Pick<Table, 'identity' | 'order'> {
   if (table.identity[0] !== rowid) return table;
   const taken = table.columns.map((column) => column.toLowerCase());
   const name = rowidNames.find((each) => !taken.includes(quoted(each))) ?? rowid;
@@ -89,13 +89,13 @@ function addressOf(table: Table): Pick<Table, 'identity' | 'order'> {
  * A text or a blob passes through JavaScript in hexadecimal, after the first letter of its type.
  * Otherwise a text could lose what follows a NUL or is not UTF-8, and an empty blob become NULL.
  */
-function exactValue(column: string): string {
+export function exactValue(column: string): string {
   if (rowidNames.includes(column)) return column;
   const type = `typeof(${column})`;
   return `iif(${type} IN ('text', 'blob'), substr(${type}, 1, 1) || hex(${column}), ${column})`;
 }
 
-function equalsExactValue(column: string, at: number, collation = 'BINARY'): string {
+export function equalsExactValue(column: string, at: number, collation = 'BINARY'): string {
   const [value, bytes] = [`:v${at}`, `unhex(substr(:v${at}, 2))`];
   if (rowidNames.includes(column)) return `${column} = ${value}`;
   return `${column} = CASE substr(${value}, 1, 1)

@@ -5,7 +5,7 @@
 /** Whose SQL it is. The schema counts as a migration. */
 export type Role = 'query' | 'command' | 'migration';
 
-interface Token {
+export interface Token {
   readonly kind: 'word' | 'quoted' | 'text' | 'sign';
   /** Without quotes, and in lower case unless it is a text. */
   readonly value: string;
@@ -88,7 +88,7 @@ function* tokensOf(sql: string): Generator<Token> {
   }
 }
 
-function wordOf(token: Token | undefined): string {
+export function wordOf(token: Token | undefined): string {
   return token?.kind === 'word' ? token.value : '';
 }
 

@@ -15,6 +15,7 @@ import type {
   StoreMethods,
   TimerTable,
 } from '../typed/service/store.ts';
+import type { RowChanges, SqlPage, SqlRequest } from '../typed/service/tables.ts';
 import type { Version, Versions } from '../typed/service/versions.ts';
 import { decodeFocus } from '../typed/state/outline.ts';
 import { tableStore } from '../typed/state/state-store.ts';
@@ -29,6 +30,7 @@ import { inlineDisk } from './disk.ts';
 import * as disk from './files.ts';
 import { isFull } from './health.ts';
 import * as open from './open-database.ts';
+import { changeRows } from './operators/changing.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
 import { outlastingSearches } from './ranked-search.ts';
@@ -151,6 +153,17 @@ export class SqliteStore implements ServiceStore {
       this.#file.noteFailure(connection);
       throw error;
     }
+  }
+
+  async select(request: SqlRequest): Promise<SqlPage> {
+    const { pageOf } = await import('./operators/pages.ts');
+    const database = await this.#file.attached();
+    if (database === undefined) throw new Error('the replica has no database; try again');
+    return await pageOf(database, request);
+  }
+
+  changeRows(changes: RowChanges, sources: Sources): void {
+    changeRows(this.#created(), changes, sources);
   }
 
   switchTo({ number }: Version, sources: Sources): void {

@@ -217,7 +217,7 @@ function isOnDemand({ all, newest }: Versions, version: number): boolean {
 /** Waits for a restore, which may begin just after the node has admitted a read. */
 function whenWhole<Answer>(
   instance: Instance<unknown>,
-  look: () => Answer,
+  look: () => Answer | Promise<Answer>,
 ): Answer | Promise<Answer> {
   return instance.restoring?.then(() => whenWhole(instance, look)) ?? look();
 }

@@ -2,7 +2,10 @@
 
 import { evenSpans } from '../../src/base/hash-spans.ts';
 import { formatCursor, parseCursor } from '../../src/node/services/events/cursor.ts';
+import { extractsFor } from '../../src/sqlite/operators/gathering.ts';
+import { readingIn } from '../../src/sqlite/operators/statements.ts';
 import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
+import { checkedSchema } from '../../src/sqlite/schema.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
 import { jsonCodec } from '../../src/typed/data/json-codec.ts';
@@ -17,6 +20,7 @@ import {
   encodeValue,
 } from '../../src/typed/service/formats.ts';
 import { firstHeader } from '../../src/typed/service/header.ts';
+import { parseRowChanges } from '../../src/typed/service/tables.ts';
 import {
   decodeFocus,
   decodeOutline,
@@ -72,8 +76,50 @@ const calls = [[], [{ seats: 1 }], [state, 1]].map((inputs) => ({
   inputs,
 }));
 
+const sampleSchema = checkedSchema({
+  schema: 'CREATE TABLE t (a, b); CREATE VIEW v AS SELECT a FROM t',
+});
+
 export const typedDecoders: readonly Decoder[] = [
   ...codecDecoders,
+  decoderOf({
+    ...facts,
+    name: 'row-changes',
+    covers: ['typed/service/tables.ts#parseRowChanges'],
+    samples: [
+      Buffer.from(
+        JSON.stringify({
+          ...{ verb: 'update', table: 'shows', columns: ['a', 'b', 'c'] },
+          rows: [
+            {
+              key: 'k',
+              at: [1],
+              hash: 'h',
+              values: [{ integer: '-9' }, { real: '1' }, { blob: 'AA==' }],
+            },
+          ],
+        }),
+      ),
+    ],
+    decode: (bytes) => parseRowChanges(jsonCodec.decode(bytes)),
+  }),
+  decoderOf({
+    ...facts,
+    name: 'operator-sql',
+    covers: [],
+    form: 'bytes',
+    throws: ['REQUEST_REFUSED'],
+    samples: [
+      `select "a", count(*) from t as u where b is distinct from 'c' /* d */ group by 1`,
+      'select * from t where a in (1, 2) order by b limit 3 offset 4',
+      'select a from v natural join t -- e',
+    ].map((sql) => Buffer.from(sql)),
+    decode(bytes) {
+      const sql = Buffer.from(bytes).toString();
+      readingIn(sql);
+      return extractsFor(sampleSchema, sql);
+    },
+  }),
   decoderOf({
     ...facts,
     name: 'subscription-cursor',

@@ -8,6 +8,9 @@ import { openNode } from '../../src/node/node.ts';
 import type { NodeCalls } from '../../src/ports/calls.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
+import { encodeRequest } from '../../src/typed/service/formats.ts';
+import { valueCall } from '../../src/typed/service/state-values.ts';
+import { sqlCall } from '../../src/typed/service/tables.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 
 const endpoint = '127.0.0.1:1';
@@ -63,4 +66,15 @@ test('a query that is never answered ends with its caller', waiting, async () =>
   });
   setTimeout(() => leaving.abort(), 100);
   await assert.rejects(read, { code: 'ABORTED', mayHaveCommitted: false });
+});
+
+test('the queries by which operators read any data are not for programs', waiting, async () => {
+  await using called = await openCalled({ apply: () => {}, query: (request) => request });
+  const read = (name: string) => {
+    const query = encodeRequest({ name, key: '', firstVersion: 1, lastVersion: 1, inputs: [] }, 0);
+    return called.calls.read({ partitionId: 1, query, consistency: 'linearizable' });
+  };
+  await read('free');
+  for (const name of [sqlCall, valueCall])
+    await assert.rejects(read(name), { code: 'REQUEST_REFUSED' });
 });

@@ -20,9 +20,10 @@ export const someText: Field<string> = v.exactOptional(v.string('a text'));
 export async function optionsOf<Fields extends v.ObjectEntries>(
   context: RouteContext,
   fields: Fields,
+  bytesMax: number = jsonBytesMax,
 ): Promise<v.InferOutput<v.StrictObjectSchema<Fields, undefined>> & { signal: AbortSignal }> {
   parseQuery(context.query, []);
-  const body = await context.readBody(jsonBytesMax);
+  const body = await context.readBody(bytesMax);
   const given = body.byteLength === 0 ? {} : jsonOf(body);
   // The schema would take an empty list for an object.
   const parsed = v.safeParse(v.strictObject(fields), Array.isArray(given) ? undefined : given);

@@ -16,6 +16,8 @@ import { failedRecords } from './deliveries.ts';
 import type { FailedTimer } from './failed-timers.ts';
 import { type Call, decodeRequest, inputAt } from './formats.ts';
 import { pageOf } from './pages.ts';
+import { valueAt, valueCall } from './state-values.ts';
+import { type SqlRequest, sqlCall } from './tables.ts';
 import { type Version, versionAt } from './versions.ts';
 
 /** The answer to a call: the partition's version, and what the query has returned if it ran. */
@@ -36,7 +38,20 @@ const ownQueries = new Map<string, OwnQuery>([
   ['_consumers', ({ store }) => consumersOf(store)],
   ['_failed', ({ store }, input) => failedRecords(store, input)],
   ['_troubles', troublesOf],
+  [sqlCall, ({ store }, request) => store.select?.(request as SqlRequest)],
+  [valueCall, ({ store }, key) => valueAt(store, key)],
 ]);
+
+/** Whether a request would read a service's data past its queries, which only operators may. */
+export function isForOperators(bytes: Uint8Array): boolean {
+  try {
+    const name = decodeRequest(bytes)?.call.name;
+    return name === sqlCall || name === valueCall;
+  } catch {
+    // It is a request to a machine of bytes, or else will be refused.
+    return false;
+  }
+}
 
 /** What a node watches in each replica of a service. */
 export interface Troubles {
@@ -61,7 +76,7 @@ function troublesOf({ store, versions, failedTimers }: Replica): Troubles {
 }
 
 /** Throws what the query throws, or that there is no such query. */
-export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {
+export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
   const { versions, store } = replica;
   const { version: number, timeMs: logMs } = store.header;
   const version = number === 0 ? versions.newest : versionAt(versions, number);
@@ -76,9 +91,10 @@ export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array {
     return [number, read(replica, query, inputAt(call, number), Math.max(logMs, timeMs))];
   };
   const own = ownQueries.get(call.name);
-  if (own !== undefined)
-    return dataCodec.encode([version.number, own(replica, call.inputs[0], run)]);
-  return dataCodec.encode(run(call));
+  if (own === undefined) return dataCodec.encode(run(call));
+  const encoded = (answer: unknown): Uint8Array => dataCodec.encode([version.number, answer]);
+  const answer = own(replica, call.inputs[0], run);
+  return types.isPromise(answer) ? answer.then(encoded) : encoded(answer);
 }
 
 /** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */

@@ -7,6 +7,7 @@ import type { CommandContext, QueryContext } from '../commands/operations.ts';
 import type { Instance } from '../instance.ts';
 import type { Header } from './header.ts';
 import type { JournalTally, RecordKind } from './journal-tally.ts';
+import type { RowChanges, SqlPage, SqlRequest, TableTools } from './tables.ts';
 import type { Version, Versions } from './versions.ts';
 
 export interface Timer {
@@ -88,6 +89,10 @@ export interface ServiceStore {
   readonly fileBytes?: number | undefined;
   /** Grows with every statement that cannot be prepared. */
   readonly misfitCount?: number;
+  /** Reads the application's tables for an operator, off the event loop. */
+  select?(request: SqlRequest): Promise<SqlPage>;
+  /** Changes all of these rows or none, during `applying`. Throws why it has changed none. */
+  changeRows?(changes: RowChanges, sources: Sources): void;
   /** Applies one batch. `outcomeOf` throws only what must stop the replica. */
   applying(
     entries: readonly CommittedEntry[],
@@ -115,6 +120,8 @@ export interface Storage {
   /** Equal for the storages that can follow each other in the versions of one machine. */
   readonly kind: string;
   readonly canSplit: boolean;
+  /** Present if the state has tables. */
+  readonly tools?: () => Promise<TableTools>;
   /** Called when the newest version is defined. @throws INVALID_OPTION */
   check(versions: Versions): void;
   /** A node completes `instance` after this call, and before it uses the store. */

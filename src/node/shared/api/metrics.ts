@@ -50,7 +50,7 @@ export interface Meters {
   leaderChanges: number;
   /** Commands at which a typed machine's `apply` has met a bug. */
   applyBugs: number;
-  /** The calls of services, through handles and the HTTP port. Earlier releases do not count them. */
+  /** The calls of services, through handles and the HTTP port. Earlier releases have none. */
   services?: OperationMeter[];
 }
 

@@ -1,0 +1,128 @@
+// `kommander sql --write`: gets a plan, has it confirmed, and writes its parts one by one.
+
+import type { Command } from 'commander';
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { usageError } from '../../base/usage-error.ts';
+import type { PlanJson, PlanPart } from '../../http/operators/services/sql.ts';
+import { postOnce } from '../remote/once.ts';
+import { callRoute, graceMs, requestMsMax } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { answerTo, canAsk } from '../terminal/confirmation.ts';
+import { ErrorOfLines } from '../terminal/failure.ts';
+import { note, show } from '../terminal/output.ts';
+import { linesText, oneLine } from '../terminal/table.ts';
+
+export interface Statement {
+  readonly service: string;
+  readonly sql: string | undefined;
+  readonly partition: number | undefined;
+  readonly timeoutMs: number;
+}
+
+/** How often a statement is planned if its rows or ranges change before they are written. */
+const plansMax = 5;
+
+/** @param confirmed the number of rows that the operator expects */
+export async function writeRows(
+  command: Command,
+  statement: Statement,
+  confirmed: number | undefined,
+): Promise<void> {
+  const target = targetOf(command);
+  const plan = (): Promise<PlanJson> =>
+    callRoute(target, '/v1/sql/plan', {
+      body: statement,
+      signal: AbortSignal.timeout(statement.timeoutMs + graceMs),
+    });
+  const expected = confirmed ?? (await confirmedCount(command, await plan()));
+  // The answer may have taken minutes, so the rows are read again.
+  const { verb, table, isByRow, parts } = await plan();
+  if (rowCountOf(parts) !== expected)
+    throw notConfirmed(`the statement would now ${verb} ${rowsIn(parts)}, not ${expected}`);
+  const changed: PlanPart[] = [];
+  let rest = parts;
+  for (let planCount = 1; rest.length > 0; ) {
+    const [part, ...later] = rest as [PlanPart, ...PlanPart[]];
+    try {
+      const body = { service: statement.service, ...part };
+      await postOnce(target, '/v1/sql/apply', { body, timeoutMs: requestMsMax });
+      changed.push(part);
+      rest = later;
+      // Somebody who interrupts the command must know how far it has come.
+      if (parts.length > 1) note(command, `changed ${rowsIn([part])}`);
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      const isOutdated = error.code === 'COMMAND_REFUSED' || error.code === 'PARTITION_MOVED';
+      const mayPlan = isOutdated && (isByRow || changed.length === 0) && planCount++ < plansMax;
+      const next = mayPlan ? await plan().catch(() => undefined) : undefined;
+      const open = next?.parts.filter((each) => !changed.some((done) => overlap(each, done)));
+      if (open === undefined || rowCountOf(open) !== rowCountOf(rest))
+        throw report(error, changed, rest);
+      rest = open;
+    }
+  }
+  const json = { verb, table, rows: expected, partitions: changed.map((it) => it.partition) };
+  show(command, json, () => linesText([`Changed ${rowsIn(changed)}.`]));
+}
+
+function overlap(one: PlanPart, other: PlanPart): boolean {
+  return one.fromHash < other.endHash && other.fromHash < one.endHash;
+}
+
+async function confirmedCount(command: Command, { verb, table, parts }: PlanJson): Promise<number> {
+  const count = rowCountOf(parts);
+  if (count === 0) return 0;
+  const effect = `would ${verb} ${rowsIn(parts)} of the table ${table}; its triggers and foreign keys may change more`;
+  if (!canAsk(command))
+    throw notConfirmed(`the statement ${effect}. To do that, add --confirm ${count}`);
+  const answer = await answerTo(
+    `${linesText([`This ${effect}.`])}Type the number of rows to go on: `,
+  );
+  if (answer === String(count)) return count;
+  throw notConfirmed(`${JSON.stringify(answer)} is not the number of rows`);
+}
+
+/** @param rest begins with the part that has failed */
+function report(
+  error: KommanderError,
+  changed: readonly PlanPart[],
+  rest: readonly PlanPart[],
+): KommanderError {
+  const { code, details, mayHaveCommitted } = error;
+  const unknown = rest.slice(0, Number(mayHaveCommitted));
+  const unchanged = rest.slice(unknown.length);
+  const cause = `partition ${rest[0]?.partition}: ${error.message}`;
+  if (changed.length + unknown.length === 0)
+    return new FreeKommanderError(`nothing was changed; ${cause}`, {
+      code,
+      details,
+      mayHaveCommitted,
+    });
+  const lines = [
+    `the statement has not finished; ${cause}`,
+    ...Object.entries({ changed, 'perhaps changed': unknown, 'not changed': unchanged })
+      .filter(([, own]) => own.length > 0)
+      .map(([title, own]) => `  ${title}: ${rowsIn(own)}`),
+    'A repetition may change rows twice. Look at them, and use --partition for the rest',
+  ];
+  const options = { code, details, mayHaveCommitted: true } as ConstructorParameters<
+    typeof ErrorOfLines
+  >[1];
+  return new ErrorOfLines(lines.map(oneLine).join('\n'), options);
+}
+
+function notConfirmed(problem: string): KommanderError {
+  return usageError(`${oneLine(problem)}. Nothing was changed`, { option: 'confirm' });
+}
+
+function rowCountOf(parts: readonly PlanPart[]): number {
+  return parts.reduce((sum, { changes }) => sum + changes.rows.length, 0);
+}
+
+function rowsIn(parts: readonly PlanPart[]): string {
+  const count = rowCountOf(parts);
+  const ids = parts.map(({ partition }) => partition).join(', ');
+  const where =
+    parts.length === 0 ? '' : ` in ${parts.length === 1 ? 'partition' : 'partitions'} ${ids}`;
+  return `${count} ${count === 1 ? 'row' : 'rows'}${where}`;
+}

@@ -1,0 +1,106 @@
+// `kommander sql`: reads the tables of a service. `sql-write.ts` changes their rows.
+
+import { type Command, Option } from 'commander';
+import { usageError } from '../../base/usage-error.ts';
+import type { SqlCell } from '../../http/operators/services/sql.ts';
+import { countIn, partitionIn, timeoutMsIn } from '../arguments.ts';
+import { addClusterCommand, choosing } from '../command.ts';
+import { bodyOf, callRoute, graceMs, request } from '../remote/requests.ts';
+import { type Target, targetOf } from '../remote/target.ts';
+import { endWithReader, isJson, print, show } from '../terminal/output.ts';
+import { linesText } from '../terminal/table.ts';
+import { type RowFormat, rowFormats, rowsText } from '../text/rows.ts';
+import { type Statement, writeRows } from './sql-write.ts';
+
+interface SqlFlags {
+  readonly format?: RowFormat;
+  readonly partition?: string;
+  readonly eachPartition?: boolean;
+  readonly write?: boolean;
+  readonly confirm?: string;
+  readonly timeout: string;
+}
+
+/** The rows that are parsed and aligned together. */
+const blockRows = 10_000;
+
+export function addSqlCommand(program: Command): void {
+  addClusterCommand(program, {
+    name: 'sql',
+    summary: 'read or correct the tables of a service',
+    description:
+      'Runs one statement on the tables of a service, as if its partitions were one database. Without a statement, prints the schema.\n\n' +
+      'With --write, it shows how many rows an INSERT, UPDATE or DELETE would change, asks, and changes them through the log, one partition after the other.',
+    examples: {
+      'Sum over all partitions': 'kommander sql shop "select count(*), sum(seats) from bookings"',
+      'Export a table': 'kommander sql shop "select * from bookings" --format csv > bookings.csv',
+      'Correct rows':
+        'kommander sql shop "update shows set free = 0 where id = \'hamlet\'" --write',
+    },
+  })
+    .argument('<SERVICE>', 'its name in the option machines')
+    .argument('[STATEMENT]')
+    .addOption(
+      choosing(
+        new Option('--format <FORMAT>', 'of the rows (default: table)').conflicts('write'),
+        rowFormats,
+      ),
+    )
+    .option('--partition <ID>', 'only this partition')
+    .addOption(
+      new Option(
+        '--each-partition',
+        'answer for each partition, which copies no rows between nodes',
+      ).conflicts('write'),
+    )
+    .option('--write', 'change rows')
+    .option('--confirm <ROWS>', 'accept that exactly so many rows are changed, without a question')
+    .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
+    .action(async (service: string, sql: string | undefined, flags: SqlFlags, command: Command) => {
+      const partition =
+        flags.partition === undefined ? undefined : partitionIn(flags.partition, '--partition');
+      const statement = { service, sql, partition, timeoutMs: timeoutMsIn(flags.timeout) };
+      const confirmed =
+        flags.confirm === undefined ? undefined : countIn('--confirm', flags.confirm, 0);
+      if (confirmed !== undefined && !flags.write)
+        throw usageError('--confirm needs --write', { option: 'confirm' });
+      if (flags.write) return await writeRows(command, statement, confirmed);
+      const target = targetOf(command);
+      if (sql === undefined) {
+        const json = await callRoute<{ definitions: string[] }>(target, '/v1/sql', {
+          body: statement,
+        });
+        return show(command, json, ({ definitions }) =>
+          linesText(definitions.flatMap((each) => `${each};`.split(/\r?\n/))),
+        );
+      }
+      const { format = isJson(command) ? 'jsonl' : 'table', eachPartition } = flags;
+      printRows(format, await fetchRows(target, { ...statement, eachPartition }));
+    });
+}
+
+/** The whole answer comes first, so that a lost connection leaves no export that looks complete. */
+async function fetchRows(
+  target: Target,
+  statement: Statement & { readonly eachPartition: boolean | undefined },
+): Promise<Buffer> {
+  const signal = AbortSignal.timeout(statement.timeoutMs + graceMs);
+  const init = { method: 'POST', body: JSON.stringify(statement), signal };
+  return await bodyOf(target, await request(target, '/v1/sql', init), init);
+}
+
+function printRows(format: RowFormat, lines: Buffer): void {
+  endWithReader();
+  let at = 0;
+  const next = (): unknown => {
+    const [start, end] = [at, lines.indexOf('\n', at)];
+    at = end + 1;
+    return JSON.parse(lines.toString('utf8', start, end));
+  };
+  const columns = next() as string[];
+  for (let isFirst = true; isFirst || at < lines.length; isFirst = false) {
+    const rows: SqlCell[][] = [];
+    while (at < lines.length && rows.length < blockRows) rows.push(next() as SqlCell[]);
+    print(rowsText(format, { columns, rows, isFirst }));
+  }
+}

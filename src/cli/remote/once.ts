@@ -1,0 +1,77 @@
+// Writes that take effect once although answers are lost: they are repeated with one idempotency
+// key, at each address in turn.
+
+import { randomUUID } from 'node:crypto';
+import { type ErrorCode, FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import { sleep } from '../../base/sleep.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { callRoute } from './requests.ts';
+import type { Target } from './target.ts';
+
+const pauseMs = 250;
+/** Longer than a node tries a write. */
+const attemptMsMax = 15_000;
+
+/** Another attempt may get past these, even if nothing can have been written so far. */
+const passingCodes: readonly ErrorCode[] = [
+  'NO_LEADER',
+  'NOT_LEADER',
+  'PROPOSAL_DROPPED',
+  'PROPOSAL_LOST',
+];
+/** These come from the log, and so say what became of all attempts. */
+const verdictCodes: readonly ErrorCode[] = [
+  'COMMAND_REFUSED',
+  'COMMAND_FAILED',
+  'COMMAND_SKIPPED',
+  'REQUEST_REFUSED',
+  'RESULT_UNAVAILABLE',
+];
+
+interface OnceRequest {
+  readonly body: object;
+  readonly idempotencyKey?: string | undefined;
+  readonly timeoutMs: number;
+}
+
+/** @throws OUTCOME_UNKNOWN if an attempt may have taken effect, and else the last error */
+export async function postOnce<Json>(
+  target: Target,
+  path: string,
+  request: OnceRequest,
+): Promise<Json> {
+  const { body, idempotencyKey = randomUUID(), timeoutMs } = request;
+  const startMs = systemClock.monotonicMs();
+  const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);
+  let isUncertain = false;
+  for (;;) {
+    try {
+      const signal = AbortSignal.timeout(
+        Math.max(1, Math.min(attemptMsMax, timeoutMs - spentMs())),
+      );
+      return await callRoute(target, path, {
+        body: { ...body, idempotencyKey, ageMs: spentMs() },
+        signal,
+      });
+    } catch (error) {
+      if (!isKommanderError(error) || verdictCodes.includes(error.code)) throw error;
+      if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
+      isUncertain ||= error.mayHaveCommitted;
+      const isLost = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
+      const mayPass = isUncertain
+        ? isLost && error.code !== 'SESSION_EXPIRED'
+        : passingCodes.includes(error.code);
+      if (!mayPass || spentMs() + pauseMs >= timeoutMs) {
+        if (!isUncertain) throw error;
+        throw new FreeKommanderError(
+          `it is not known whether the call with the idempotency key ${idempotencyKey} took effect`,
+          { code: 'OUTCOME_UNKNOWN', cause: error },
+        );
+      }
+    }
+    const { urls, answering = '' } = target;
+    target.answering = urls[(urls.indexOf(answering) + 1) % urls.length];
+    const alive = systemClock.keepAlive?.();
+    await sleep(systemClock, pauseMs).finally(() => alive?.cancel());
+  }
+}

@@ -1,0 +1,100 @@
+// `POST /v1/call` runs any command or query of a service, without asking its hook. `POST /v1/state`
+// shows a state in memory. Values have the JSON of the public routes.
+
+import * as v from 'valibot';
+import { utf8Bytes } from '../../../base/bytes.ts';
+import {
+  FreeKommanderError,
+  invalidArgument,
+  isKommanderError,
+  KommanderError,
+} from '../../../base/errors.ts';
+import { shownJson } from '../../../base/shown-json.ts';
+import { callBytesMax } from '../../../client/protocol/services.ts';
+import type { Answer } from '../../../net/index.ts';
+import { isKey, keyLengthMax } from '../../../typed/service/formats.ts';
+import { valueCall } from '../../../typed/service/state-values.ts';
+import { storageOf } from '../../../typed/service/store.ts';
+import type { HttpContext, Served } from '../../group.ts';
+import { onceOptions } from '../../idempotency.ts';
+import { inputIn, plainJson } from '../../services/plain.ts';
+import { answerText } from '../../services/running.ts';
+import { optionsOf, someNumber, someText } from '../options.ts';
+import { askOwn, serviceFor } from './lookup.ts';
+
+/** A command that was refused has `refusal`, and any other call has `result`. */
+export interface CallJson {
+  readonly result?: unknown;
+  readonly refusal?: string;
+  readonly details?: unknown;
+}
+
+type Handle = Readonly<Record<string, (given: unknown, options: object) => Promise<unknown>>>;
+
+const fields = {
+  service: someText,
+  name: someText,
+  input: someText,
+  idempotencyKey: someText,
+  ageMs: someNumber,
+};
+
+export async function callOperation(served: Served, context: HttpContext): Promise<Answer> {
+  const asked = await optionsOf(context, fields, callBytesMax);
+  const { service, name = '', input = '', signal } = asked;
+  const { machine, versions } = serviceFor(served, service);
+  const { commands, queries } = versions.newest;
+  if (!commands.has(name) && !queries.has(name)) {
+    const [some, others] = [commands, queries].map((all) => [...all.keys()].join(', ') || 'none');
+    const problem = name === '' ? 'name a command or query' : `there is no ${shownJson(name, 64)}`;
+    throw invalidArgument(
+      'name',
+      `${problem}; the commands of "${service}" are ${some}, and its queries ${others}`,
+    );
+  }
+  const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
+  const given = inputIn(utf8Bytes(input));
+  if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
+  const json = await call(given, onceOptions(asked, served.sessionMs)).then(
+    (result): CallJson => ({ result }),
+    (error: unknown): CallJson => {
+      if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+      return { refusal: error.details.refusal, details: error.cause };
+    },
+  );
+  try {
+    return answerOf(json);
+  } catch (cause) {
+    const message = `the command ${json.refusal === undefined ? 'took effect' : 'was refused'}, but its result has no JSON`;
+    throw new FreeKommanderError(message, { code: 'RESULT_UNAVAILABLE', cause });
+  }
+}
+
+export async function showState(served: Served, context: HttpContext): Promise<Answer> {
+  const aKey = v.exactOptional(
+    v.custom<string>(isKey, `a text of at most ${keyLengthMax} characters`),
+  );
+  const { service, key, signal } = await optionsOf(
+    context,
+    { service: someText, key: aKey },
+    8 * keyLengthMax,
+  );
+  const access = serviceFor(served, service);
+  if (storageOf(access.versions.newest.definition) !== undefined)
+    throw invalidArgument('service', `"${service}" keeps its state in SQLite; use kommander sql`);
+  const query = { route: access.keys.route(key ?? ''), name: valueCall, input: key };
+  const { value } = await askOwn(access, query, { signal });
+  // Only now, because the partition may have been split meanwhile.
+  if (key === undefined && access.keys.ranges().length > 1)
+    throw invalidArgument('key', `"${service}" has several partitions; name a key`);
+  if (value !== undefined) return answerOf({ result: value });
+  throw new KommanderError(`the state of "${service}" has nothing under ${shownJson(key, 64)}`, {
+    code: 'KEY_NOT_FOUND',
+    details: { key: key ?? '', partitionId: query.route.partitionId },
+  });
+}
+
+/** @throws REQUEST_REFUSED */
+function answerOf(json: CallJson): Answer {
+  return { status: 200, body: `${answerText(json, plainJson)}\n` };
+}

@@ -1,0 +1,112 @@
+// `POST /v1/sql/apply` writes one part of a plan: once, and only in the range of that part.
+
+import * as v from 'valibot';
+import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import { Journals } from '../../../node/services/events/journals.ts';
+import type { MachineRange } from '../../../node/services/routing/machine-keys.ts';
+import type { ServiceAccess } from '../../../node/services/routing/service-handles.ts';
+import { resultOf } from '../../../typed/commands/outcome.ts';
+import { callType, encodeCall } from '../../../typed/service/formats.ts';
+import { storageOf } from '../../../typed/service/store.ts';
+import {
+  parseRowChanges,
+  type RowChanges,
+  sqlCall,
+  sqlLimits,
+} from '../../../typed/service/tables.ts';
+import type { HttpContext, Served } from '../../group.ts';
+import { onceOptions, writeTimeoutMs } from '../../idempotency.ts';
+import { optionsOf, someNumber, someText } from '../options.ts';
+import { serviceFor } from './lookup.ts';
+
+const whole = v.pipe(v.number('a number'), v.safeInteger('whole'), v.minValue(0, 'at least 0'));
+const fields = {
+  service: someText,
+  idempotencyKey: v.string('a text'),
+  ageMs: someNumber,
+  partition: whole,
+  fromHash: whole,
+  endHash: whole,
+  rangeVersion: whole,
+  version: v.pipe(whole, v.minValue(1, 'at least 1')),
+  changes: v.unknown(),
+};
+
+/** Pauses while a leader upgrades its journal, which takes it a tick and an entry. */
+const gatePausesMs = [100, 200, 400, 800, 1_600];
+
+export async function applyRows(served: Served, context: HttpContext): Promise<Answer> {
+  const asked = await optionsOf(context, fields, sqlLimits.changeBytesMax + 4_096);
+  const { service, partition, fromHash, rangeVersion, version } = asked;
+  const access = serviceFor(served, service);
+  if (storageOf(access.versions.newest.definition)?.tools === undefined)
+    throw invalidArgument('service', `"${service}" has no tables`);
+  const changes = changesIn(asked.changes);
+  const once = onceOptions(asked, served.sessionMs);
+  const range = access.keys.ranges().find(({ endHash }) => fromHash < endHash);
+  if (range === undefined || range.rangeVersion < rangeVersion)
+    throw new KommanderError('this node does not know the range of the plan yet; try again', {
+      code: 'PARTITION_MOVED',
+      details: { partitionId: partition },
+    });
+  // In a later range nothing is written, but an earlier attempt is recalled.
+  if (range.rangeVersion === rangeVersion) checkKeys(access, range, changes);
+  await passGate(access, range);
+  const call = { name: sqlCall, key: '', firstVersion: version, lastVersion: version };
+  const { partitionId, index, result, repeated } = await access.keys
+    .routeAt(fromHash)
+    .replicate(callType, encodeCall({ ...call, inputs: [changes] }), {
+      ...once,
+      ifRangeVersion: rangeVersion,
+    });
+  resultOf(result);
+  const { verb, table, rows } = changes;
+  const logged = { machine: service, partitionId, index, verb, table, rowCount: rows.length };
+  if (!repeated) served.observer({ level: 'info', name: 'rows-changed', fields: logged });
+  return jsonAnswer(200, { partition: partitionId, index });
+}
+
+function changesIn(given: unknown): RowChanges {
+  try {
+    return parseRowChanges(given);
+  } catch (cause) {
+    throw invalidArgument('changes', '"changes" must be those of a part of a plan', cause);
+  }
+}
+
+/** A replica checks that a new row has the key that is listed for it, but not whose that key is. */
+function checkKeys({ keys }: ServiceAccess, range: MachineRange, { verb, rows }: RowChanges): void {
+  const isForeign = (key: string | null): boolean =>
+    key !== null && keys.route(key).partitionId !== range.partitionId;
+  if (verb === 'insert' && rows.some(({ key }) => isForeign(key)))
+    throw invalidArgument(
+      'changes',
+      `a new row has a key that is not in partition ${range.partitionId}`,
+    );
+}
+
+/**
+ * A replica of an earlier release would stop at the entry. No such replica can have a partition
+ * whose journal is upgraded, and the leader upgrades it after this step if all members allow that.
+ * The step itself changes nothing.
+ *
+ * @throws UPGRADE_NEEDED
+ */
+async function passGate(access: ServiceAccess, range: MachineRange): Promise<void> {
+  const journals = new Journals(access, { timeoutMs: writeTimeoutMs });
+  for (const pauseMs of [...gatePausesMs, 0]) {
+    try {
+      return await journals.write(range, { kind: 'configure', name: 'sql' });
+    } catch (error) {
+      // An upgraded journal says that it has no such consumer.
+      if (isKommanderError(error, 'CURSOR_GONE')) return;
+      if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
+    }
+    await journals.pause(pauseMs);
+  }
+  throw new KommanderError(
+    'rows can be changed only when all nodes run this release, without holdGeneration; `kommander upgrade` names those that hold back the feature journals',
+    { code: 'UPGRADE_NEEDED' },
+  );
+}

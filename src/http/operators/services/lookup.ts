@@ -1,0 +1,50 @@
+// Finds a service of the node for an operator, who may reach all of it, public or not.
+
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
+import { shownJson } from '../../../base/shown-json.ts';
+import {
+  accessOf,
+  ask,
+  type ServiceAccess,
+} from '../../../node/services/routing/service-handles.ts';
+import type { ReadOptions } from '../../../node/shared/api/calls.ts';
+import type { Route } from '../../../node/shared/api/routing.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { Served } from '../../group.ts';
+
+/** @throws INVALID_ARGUMENT */
+export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceAccess {
+  const services = Object.entries(namedMachines).filter(([, machine]) => {
+    const { definition } = machine as { readonly definition?: AnyDefinition };
+    return definition?.commands !== undefined && definition.builtIn !== true;
+  });
+  const machine = services.find(([own]) => own === name)?.[1];
+  if (machine !== undefined) return accessOf(node.service(machine as never));
+  const names = services.map(([own]) => own).join(', ') || 'none in its option machines';
+  throw invalidArgument(
+    'service',
+    `this node has no service ${shownJson(name, 64)}; it has ${names}`,
+  );
+}
+
+/** Runs one of the library's queries for operators. @throws UPGRADE_NEEDED, and as a read */
+export async function askOwn<Value>(
+  access: ServiceAccess,
+  { route, name, input }: { readonly route: Route; readonly name: string; readonly input: unknown },
+  options: ReadOptions,
+): Promise<{ readonly version: number; readonly value: Value }> {
+  const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
+  const { partitionId, answer } = await ask(access, route, call, options).catch(withOwnWords);
+  if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };
+  throw new KommanderError(
+    `the leader of partition ${partitionId} runs an earlier release; upgrade all nodes first`,
+    { code: 'UPGRADE_NEEDED' },
+  );
+}
+
+/** The service has had no say in such a refusal, which the node's message would claim. */
+function withOwnWords(error: unknown): never {
+  if (!(error instanceof KommanderError) || error.code !== 'REQUEST_REFUSED') throw error;
+  const reason = String(error.details.reason);
+  throw new KommanderError(reason, { code: 'REQUEST_REFUSED', details: { reason } });
+}

@@ -1,0 +1,221 @@
+// `POST /v1/sql` reads the tables of a service. `POST /v1/sql/plan` finds the rows that a statement
+// would change, and `changes.ts` writes them.
+
+import * as v from 'valibot';
+import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { listed, sizeText } from '../../../base/wording.ts';
+import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import type { MachineRange } from '../../../node/services/routing/machine-keys.ts';
+import { type ServiceAccess, versionAt } from '../../../node/services/routing/service-handles.ts';
+import { aborted } from '../../../node/shared/wait.ts';
+import { storageOf } from '../../../typed/service/store.ts';
+import {
+  type ChangePlan,
+  type RowChanges,
+  type SqlPage,
+  type SqlPartition,
+  type SqlReading,
+  type SqlRequest,
+  sqlCall,
+  sqlLimits,
+  type TableTools,
+} from '../../../typed/service/tables.ts';
+import type { HttpContext, Served } from '../../group.ts';
+import { optionsOf, someFlag, someNumber, someText } from '../options.ts';
+import { askOwn, serviceFor } from './lookup.ts';
+
+export type { SqlCell } from '../../../typed/service/tables.ts';
+
+/** Each of them may hold `sqlLimits.bytesMax` a few times. */
+export const statementsMax = 2;
+/** How often a read begins again because ranges or versions have changed. */
+const roundsMax = 3;
+/** For a partition to say that its time is over, before its caller says so less clearly. */
+const graceMs = 2_000;
+
+/** What one partition is to change. It holds only in these versions of its range and service. */
+export interface PlanPart {
+  readonly partition: number;
+  readonly fromHash: number;
+  readonly endHash: number;
+  readonly rangeVersion: number;
+  readonly version: number;
+  readonly changes: RowChanges;
+}
+
+export interface PlanJson extends Pick<ChangePlan, 'verb' | 'table' | 'isByRow'> {
+  readonly parts: readonly PlanPart[];
+}
+
+const { statementLengthMax, timeoutMsMax, changeBytesMax } = sqlLimits;
+const fields = {
+  service: someText,
+  sql: v.exactOptional(
+    v.pipe(
+      v.string('a text'),
+      v.maxLength(statementLengthMax, `at most ${statementLengthMax} characters long`),
+    ),
+  ),
+  partition: someNumber,
+  timeoutMs: v.exactOptional(
+    v.pipe(
+      v.number('a number'),
+      v.check((ms) => ms >= 1 && ms <= timeoutMsMax, `from 1 to ${timeoutMsMax}`),
+    ),
+  ),
+};
+/** JSON may need six bytes for a character. */
+const bodyBytesMax = 8 * statementLengthMax;
+
+type Asked = Awaited<ReturnType<typeof optionsOf<typeof fields>>>;
+
+interface Statement extends SqlReading {
+  readonly access: ServiceAccess;
+  readonly tools: TableTools;
+  readonly ranges: readonly MachineRange[];
+}
+
+const runningCounts = new WeakMap<Served, number>();
+
+/** The answer has a line with the names of the columns, and then one for each row. */
+export async function selectRows(served: Served, context: HttpContext): Promise<Answer> {
+  const asked = await optionsOf(context, { ...fields, eachPartition: someFlag }, bodyBytesMax);
+  const { sql, eachPartition = asked.partition !== undefined } = asked;
+  return await withStatement(served, asked, async (statement) => {
+    const { tools, version } = statement;
+    if (sql === undefined) return jsonAnswer(200, { definitions: tools.definitionsOf(version) });
+    const { columns, lines } = await (eachPartition ? tools.selectEach : tools.selectWhole)(
+      statement,
+      sql,
+    );
+    const body = Buffer.concat([Buffer.from(`${JSON.stringify(columns)}\n`), lines]);
+    return { status: 200, headers: { 'content-type': 'application/jsonl' }, body };
+  });
+}
+
+export async function planRows(served: Served, context: HttpContext): Promise<Answer> {
+  const asked = await optionsOf(context, fields, bodyBytesMax);
+  return await withStatement(served, asked, async (statement) => {
+    const { access, tools, ranges, version } = statement;
+    const { rows, isByRow, ...kind } = await tools.planChanges(statement, asked.sql ?? '');
+    // A row that exists is changed where it is, even if its key belongs elsewhere.
+    const isInPlace = ranges.length === 1 && kind.verb !== 'insert';
+    const byOwner = Map.groupBy(rows, ({ key }) =>
+      key === null || isInPlace ? ranges[0]?.partitionId : access.keys.route(key).partitionId,
+    );
+    const parts = ranges.flatMap(({ partitionId: partition, ...range }) => {
+      const changes = { ...kind, rows: byOwner.get(partition) ?? [] };
+      byOwner.delete(partition);
+      if (Buffer.byteLength(JSON.stringify(changes)) > changeBytesMax)
+        throw invalidArgument(
+          'sql',
+          `the changes of partition ${partition} have more than ${sizeText(changeBytesMax)}; divide the statement with WHERE`,
+        );
+      const part = { partition, ...range, version: version.number, changes };
+      return changes.rows.length > 0 ? [part] : [];
+    });
+    if (byOwner.size > 0 && asked.partition !== undefined)
+      throw invalidArgument(
+        'sql',
+        `a new row has a key that is not in partition ${asked.partition}`,
+      );
+    return jsonAnswer(200, {
+      verb: kind.verb,
+      table: kind.table,
+      isByRow,
+      parts,
+    } satisfies PlanJson);
+  });
+}
+
+/** An answer counts only if this node's map had the same ranges before and after it. */
+async function withStatement(
+  served: Served,
+  asked: Asked,
+  run: (statement: Statement) => Promise<Answer>,
+): Promise<Answer> {
+  const { clock, closing } = served;
+  const access = serviceFor(served, asked.service);
+  const load = storageOf(access.versions.newest.definition)?.tools;
+  if (load === undefined)
+    throw invalidArgument(
+      'service',
+      `"${asked.service}" keeps its state in memory, and has no tables; use kommander state`,
+    );
+  const runningCount = runningCounts.get(served) ?? 0;
+  if (runningCount >= statementsMax)
+    throw new KommanderError(
+      `${statementsMax} statements run through this node, the maximum; try again when one has ended`,
+      { code: 'QUEUE_FULL' },
+    );
+  runningCounts.set(served, runningCount + 1);
+  const signal = AbortSignal.any([asked.signal, closing]);
+  const deadlineMs = clock.monotonicMs() + (asked.timeoutMs ?? 30_000);
+  const time = {
+    restMs: () => deadlineMs - clock.monotonicMs(),
+    check() {
+      if (signal.aborted) throw aborted(signal, false);
+    },
+  };
+  try {
+    await access.keys.whenPlaced({ signal });
+    for (let round = 1; ; round++) {
+      const all = access.keys.ranges();
+      const ranges = rangesAmong(all, asked.partition);
+      try {
+        const found = await partitionsOf(access, { ranges, signal });
+        const answer = await run({ ...found, ...time, access, ranges, tools: await load() });
+        if (JSON.stringify(access.keys.ranges()) === JSON.stringify(all)) return answer;
+        throw changing(ranges[0]?.partitionId ?? 0, 'it is being split or merged');
+      } catch (error) {
+        if (!isKommanderError(error, 'PARTITION_BUSY') || round === roundsMax) throw error;
+      }
+    }
+  } finally {
+    runningCounts.set(served, (runningCounts.get(served) ?? 1) - 1);
+  }
+}
+
+function rangesAmong(all: readonly MachineRange[], wanted: number | undefined): MachineRange[] {
+  const ranges = all.filter(({ partitionId }) => partitionId === (wanted ?? partitionId));
+  if (ranges.length > 0) return ranges.sort((a, b) => a.partitionId - b.partitionId);
+  const ids = listed(all.map(({ partitionId }) => partitionId));
+  throw invalidArgument('partition', `the service has no partition ${wanted}, but ${ids}`);
+}
+
+async function partitionsOf(
+  access: ServiceAccess,
+  { ranges, signal }: { readonly ranges: readonly MachineRange[]; readonly signal: AbortSignal },
+): Promise<Pick<SqlReading, 'version' | 'partitions'>> {
+  const { all, newest } = access.versions;
+  const partitions: SqlPartition[] = [];
+  let number = 0;
+  for (const { partitionId, fromHash } of ranges) {
+    const route = access.keys.routeAt(fromHash);
+    const { version } = await versionAt(access, route, { signal });
+    number ||= version;
+    const ask = async (input: SqlRequest): Promise<SqlPage> => {
+      const limit = 'timeoutMs' in input && { timeoutMs: Math.max(0, input.timeoutMs) + graceMs };
+      const page = await askOwn<SqlPage>(
+        access,
+        { route, name: sqlCall, input },
+        { signal, ...limit },
+      );
+      if (page.version === number) return page.value;
+      throw changing(partitionId, 'it is switching to another version');
+    };
+    if (version !== 0 && version !== number)
+      throw changing(partitionId, 'its partitions are in different versions');
+    partitions.push({ partitionId, ask: version === 0 ? undefined : ask });
+  }
+  const version = number === 0 ? newest : all.find((each) => each.number === number);
+  if (version !== undefined) return { version, partitions };
+  throw invalidArgument('service', `this node lacks version ${number} of the service; ask another`);
+}
+
+function changing(partitionId: number, reason: string): KommanderError {
+  return new KommanderError(`the service was not read, because ${reason}; try again`, {
+    code: 'PARTITION_BUSY',
+    details: { partitionId, reason },
+  });
+}

@@ -1,0 +1,155 @@
+// Finds what a statement needs of each partition, so that it can run once on the rows of all. It
+// may ask for too much, but never for too little: a name counts wherever it stands.
+
+import { Connection } from '../connection.ts';
+import { rowidNames } from '../ranges.ts';
+import type { Schema, Table } from '../schema.ts';
+import { quoted, statementsOf, type Token, wordOf } from '../sql.ts';
+import { clausesOf, isNamed, isOneTable, isSign } from './statements.ts';
+
+/** The needed columns of one table. */
+export interface Extract {
+  readonly definition: string;
+  readonly insert: string;
+  /** Each gives these as its last columns. The first that SQLite accepts gives the fewest rows. */
+  readonly selects: readonly string[];
+  readonly columnCount: number;
+}
+
+interface Column {
+  readonly name: string;
+  /** The type and the collation, which decide how values compare. */
+  readonly traits: string;
+}
+
+const laterClauses = ['where', 'group', 'having', 'window', 'order', 'limit'];
+
+export function extractsFor(
+  schema: Schema,
+  sql: string,
+): { readonly extracts: Extract[]; readonly views: string[] } {
+  const own = tokensIn(sql);
+  const tokens = [...own];
+  const views = new Set<string>();
+  const allViews = [...schema.definitions].filter(([, text]) => /^CREATE VIEW/i.test(text));
+  // The loop also visits the tokens that it adds.
+  for (const token of tokens) {
+    for (const [name, text] of allViews) {
+      if (views.has(text) || !isNamed(token, name)) continue;
+      views.add(text);
+      tokens.push(...tokensIn(text));
+    }
+  }
+  const names = [...new Map(tokens.map((token) => [token.value, token])).values()];
+  const isMentioned = (name: string): boolean => names.some((token) => isNamed(token, name));
+  const needsAll = tokens.some((_, at) => usesAllColumns(tokens, at));
+  const single = singleTableOf(schema, sql, own);
+  const tables = single ? [single.table] : schema.tables.filter(({ name }) => isMentioned(name));
+  const extracts = tables.map((table) => {
+    const columns = columnsOf(schema, table).filter(({ name }) => needsAll || isMentioned(name));
+    const ids = rowidNames.filter(
+      (name) =>
+        isMentioned(name) &&
+        table.identity[0] === rowidNames[0] &&
+        !columns.some((each) => each.name.toLowerCase() === name),
+    );
+    const list = [...columns.map(({ name }) => quoted(name)), ...ids];
+    const typed = [...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`), ...ids];
+    const [name, selected] = [quoted(table.name), list.join() || 'NULL'];
+    return {
+      definition: `CREATE TABLE ${name} (${typed.join() || 'unused'})`,
+      insert: `INSERT INTO ${name} VALUES (${list.map(() => '?').join() || 'NULL'})`,
+      selects: [...(single?.selectsOf(selected) ?? []), `SELECT ${selected} FROM ${name}`],
+      columnCount: list.length,
+    };
+  });
+  return { extracts, views: [...views] };
+}
+
+function tokensIn(sql: string): readonly Token[] {
+  return statementsOf(sql)[0]?.tokens ?? [];
+}
+
+/** As in `SELECT *`, `NATURAL JOIN` and `IN table`. */
+function usesAllColumns(tokens: readonly Token[], at: number): boolean {
+  const [before, token] = [tokens[at - 1], tokens[at]];
+  if (!isSign(token, '*')) return wordOf(token) === 'natural' || isInTable(tokens, at);
+  const isList = ['select', 'distinct', 'all'].includes(wordOf(before));
+  return isList || isSign(before, ',') || isSign(before, '.');
+}
+
+export function hasSubquery(tokens: readonly Token[]): boolean {
+  return tokens.some(
+    (token, at) => (at > 0 && /^(?:select|values)$/.test(wordOf(token))) || isInTable(tokens, at),
+  );
+}
+
+function isInTable(tokens: readonly Token[], at: number): boolean {
+  return wordOf(tokens[at]) === 'in' && !isSign(tokens[at + 1], '(');
+}
+
+/**
+ * A statement that reads one table once needs only the rows that meet its condition. With a limit,
+ * it needs only the first of each partition, unless a function might join rows.
+ */
+function singleTableOf(
+  schema: Schema,
+  sql: string,
+  tokens: readonly Token[],
+): { readonly table: Table; selectsOf(columns: string): string[] } | undefined {
+  const words = tokens.map(wordOf);
+  if (words[0] !== 'select' || hasSubquery(tokens)) return undefined;
+  const clauses = Object.fromEntries(
+    clausesOf(sql, { tokens }, ['select', 'from', ...laterClauses]),
+  );
+  const { select, from, where, order, limit, group, having } = clauses;
+  const [name] = from !== undefined && isOneTable(from.tokens) ? from.tokens : [];
+  const table = name && schema.tables.find((each) => isNamed(name, each.name));
+  if (table === undefined) return undefined;
+  // A condition that draws numbers must not be tested twice.
+  const isDrawn = tokens.some(({ value }) => value === 'random' || value === 'randomblob');
+  const source = `FROM ${from?.text}${where ? ` WHERE ${where.text}` : ''}`;
+  const [, count, offset = 0] =
+    /^\s*(\d{1,9})(?:\s+offset\s+(\d{1,9}))?$/i.exec(limit?.text ?? '') ?? [];
+  const isByRow =
+    (group ?? having) === undefined &&
+    words[1] !== 'distinct' &&
+    ![select, order].some((clause) => clause?.tokens.some((token) => isSign(token, '(')));
+  const first = `${order ? `ORDER ${order.text}` : ''} LIMIT ${Number(count) + Number(offset)}`;
+  const selectsOf = (columns: string): string[] => [
+    ...(count !== undefined && isByRow
+      ? [`SELECT ${select?.text}, ${columns} ${source} ${first}`]
+      : []),
+    `SELECT ${columns} ${source}`,
+  ];
+  return { table, selectsOf: isDrawn ? () => [] : selectsOf };
+}
+
+const knownColumns = new WeakMap<Table, readonly Column[]>();
+
+/** With the generated ones. Only an index tells the collation of a column. */
+export function columnsOf({ definitions }: Schema, table: Table): readonly Column[] {
+  const known = knownColumns.get(table);
+  if (known !== undefined) return known;
+  const connection = new Connection(':memory:');
+  try {
+    const { raw } = connection;
+    raw.exec(definitions.get(table.name.replace(/[A-Z]/g, (it) => it.toLowerCase())) ?? '');
+    const isStrict = raw.prepare('SELECT strict FROM pragma_table_list(?)').get(table.name)?.strict;
+    const found = raw.prepare('SELECT name, type FROM pragma_table_xinfo(?)').all(table.name);
+    const list = found.map(({ name }) => quoted(name as string));
+    raw.exec(`CREATE INDEX _kommander_all ON ${quoted(table.name)} (${list.join()})`);
+    const parts = raw.prepare("SELECT coll FROM pragma_index_xinfo('_kommander_all')").all();
+    const columns = found.map(({ name, type }, at) => {
+      const affinity = type === '' || (isStrict && type === 'ANY') ? '' : quoted(type as string);
+      return {
+        name: name as string,
+        traits: `${affinity} COLLATE ${quoted(parts[at]?.coll as string)}`,
+      };
+    });
+    knownColumns.set(table, columns);
+    return columns;
+  } finally {
+    connection.close();
+  }
+}

@@ -1,0 +1,46 @@
+// Answers an operator's statement from one replica. The rows may be more than a frame takes, so
+// they are kept for a moment, and fetched in pages.
+
+import type { Timer } from '../../ports/clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { SqlPage, SqlRequest, SqlRows } from '../../typed/service/tables.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import { runJob } from './process.ts';
+import { readingIn, refusal } from './statements.ts';
+
+export const pageLimits = { bytesMax: 524_288, keptCountMax: 4, keptMs: 10_000 };
+
+const kept = new Map<string, { readonly rows: SqlRows; readonly timer: Timer }>();
+
+/** @throws REQUEST_REFUSED */
+export async function pageOf(database: OpenDatabase, request: SqlRequest): Promise<SqlPage> {
+  const { connection, files, log } = database;
+  const { id } = request;
+  const from = 'from' in request ? request.from : 0;
+  let rows = kept.get(id)?.rows;
+  if (!('from' in request)) {
+    const { sql, timeoutMs, bytesMax, lastCount, label } = request;
+    readingIn(sql);
+    const job = { path: files.path, sql, timeoutMs, bytesMax, lastCount, label };
+    // A database that is being closed refuses its connection, and then waits for this.
+    await log.reading(async () => {
+      rows = await runJob(job, () => connection.check());
+    });
+  }
+  if (rows === undefined)
+    throw refusal('the replica has dropped the rest of its answer; try again');
+  const { columns, lines } = rows;
+  const end = from + pageLimits.bytesMax;
+  drop(id);
+  if (end < lines.byteLength) {
+    const [oldest = ''] = kept.keys();
+    if (kept.size >= pageLimits.keptCountMax) drop(oldest);
+    kept.set(id, { rows, timer: systemClock.setTimer(pageLimits.keptMs, () => drop(id)) });
+  }
+  return { columns, lines: new Uint8Array(lines.subarray(from, end)), byteCount: lines.byteLength };
+}
+
+function drop(id: string): void {
+  kept.get(id)?.timer.cancel();
+  kept.delete(id);
+}

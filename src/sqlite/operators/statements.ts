@@ -1,0 +1,90 @@
+// Checks the statement of an operator, and divides it into its clauses. SQLite has the last word on
+// whether it is valid.
+
+import { KommanderError } from '../../base/errors.ts';
+import { reasonOf } from '../../typed/commands/thrown.ts';
+import { checkAllowed, type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
+
+/** Tokens that follow each other, and their text without the comments after it. */
+export interface Clause {
+  readonly tokens: readonly Token[];
+  readonly text: string;
+  /** Where the text begins in the statement. */
+  readonly start: number;
+}
+
+export function refusal(reason: string): KommanderError {
+  return new KommanderError(reason, { code: 'REQUEST_REFUSED', details: { reason } });
+}
+
+export function tooLate(): KommanderError {
+  return refusal('the statement was stopped at its limit of time; narrow it, or allow more time');
+}
+
+/** One statement that concerns nothing but the application's rows. @throws REQUEST_REFUSED */
+export function statementIn(sql: string): SqlStatement {
+  try {
+    const [first, second] = statementsOf(sql);
+    if (first === undefined || second !== undefined) throw new Error('give exactly one statement');
+    checkAllowed(first, 'command');
+    // A parameter would be NULL. SQLite takes a byte order mark for a space, unlike the check.
+    const odd = first.tokens.find(
+      ({ kind, value }) => (kind === 'word' || kind === 'sign') && /^[?:@$#]|\ufeff/.test(value),
+    );
+    if (odd === undefined) return first;
+    throw new Error(`${JSON.stringify(odd.value)} has no value here; write the value itself`);
+  } catch (error) {
+    throw refusal(reasonOf(error));
+  }
+}
+
+/** @throws REQUEST_REFUSED */
+export function readingIn(sql: string): SqlStatement {
+  const statement = statementIn(sql);
+  if (statement.effect === 'read') return statement;
+  throw refusal('this statement changes rows, which needs --write');
+}
+
+/**
+ * Divides tokens at some words or signs outside of parentheses. Each clause comes with the one
+ * that begins it, and the first with an empty text.
+ */
+export function clausesOf(
+  sql: string,
+  { tokens, start = 0 }: Pick<Clause, 'tokens'> & Partial<Clause>,
+  dividers: readonly string[],
+): [divider: string, clause: Clause][] {
+  const parts: [string, { tokens: Token[]; start: number }][] = [];
+  let own = { tokens: [] as Token[], start };
+  parts.push(['', own]);
+  let depth = 0;
+  for (const [at, token] of tokens.entries()) {
+    const value = token.kind === 'word' || token.kind === 'sign' ? token.value : '';
+    depth += Number(value === '(') - Number(value === ')');
+    const isOperator = value === 'from' && wordOf(tokens[at - 1]) === 'distinct';
+    if (depth === 0 && dividers.includes(value) && !isOperator) {
+      own = { tokens: [], start: token.end };
+      parts.push([value, own]);
+    } else own.tokens.push(token);
+  }
+  return parts.map(([divider, part]) => [
+    divider,
+    { ...part, text: sql.slice(part.start, part.tokens.at(-1)?.end ?? part.start) },
+  ]);
+}
+
+export function isSign(token: Token | undefined, sign: string): boolean {
+  return token?.kind === 'sign' && token.value === sign;
+}
+
+/** Whether a token is this name. A token keeps the doubled quotes within a name. */
+export function isNamed({ value }: Token, name: string): boolean {
+  const [own, wanted] = [value.toLowerCase(), name.toLowerCase()];
+  return own === wanted || own.replace(/(["'`])\1/g, '$1') === wanted;
+}
+
+/** Whether the tokens are a name and perhaps an alias. */
+export function isOneTable(tokens: readonly Token[]): boolean {
+  const isShort = tokens.length < 3 || (tokens.length === 3 && wordOf(tokens[1]) === 'as');
+  return tokens.length > 0 && isShort && tokens.every(({ kind }) => kind !== 'sign');
+}

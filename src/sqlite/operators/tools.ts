@@ -1,0 +1,7 @@
+// What the HTTP port loads when an operator first sends SQL.
+
+import type { TableTools } from '../../typed/service/tables.ts';
+import { planChanges } from './planning.ts';
+import { definitionsOf, selectEach, selectWhole } from './selecting.ts';
+
+export const tableTools: TableTools = { definitionsOf, selectWhole, selectEach, planChanges };

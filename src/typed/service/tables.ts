@@ -1,0 +1,134 @@
+// What operators may do with the tables of a service, as the HTTP port and the store see it. A
+// statement never gets into the log, because nothing could stop it there: it is run as a read, and
+// the entry lists the rows that it would change (docs/internals/stored-formats.md#services).
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { isObject } from '../../base/plain-object.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Version } from './versions.ts';
+
+/** The name of the query that reads tables, and of the entry that changes rows. */
+export const sqlCall = '_sql';
+
+export const sqlLimits = {
+  statementLengthMax: 16_384,
+  /** Bytes of an answer, and of the rows that are gathered from all partitions for it. */
+  bytesMax: 62_914_560,
+  timeoutMsMax: 600_000,
+  /** The rows that one statement changes. */
+  changedRowsMax: 10_000,
+  /** Bytes of the changes of one partition, which must fit into an entry. */
+  changeBytesMax: 1_000_000,
+} as const;
+
+/** A number is an integer if it is whole. An object has what JSON would lose; a blob in base64. */
+export type SqlCell =
+  | null
+  | number
+  | string
+  | { readonly integer: string }
+  | { readonly real: string }
+  | { readonly blob: string };
+
+export interface SqlRows {
+  readonly columns: readonly string[];
+  /** For each row, a line with the JSON of its cells. */
+  readonly lines: Uint8Array;
+}
+
+export interface RowChange {
+  /** Null in a service without `keys`. */
+  readonly key: string | null;
+  /** The rowid or the primary key, and a hash of the row as it was read. Empty for a new row. */
+  readonly at: readonly SqlCell[];
+  readonly hash: string;
+  /** For the `columns`. */
+  readonly values: readonly SqlCell[];
+}
+
+export interface RowChanges {
+  readonly verb: 'insert' | 'update' | 'delete';
+  readonly table: string;
+  readonly columns: readonly string[];
+  readonly rows: readonly RowChange[];
+}
+
+export interface ChangePlan extends RowChanges {
+  /** What becomes of each row depends on that row alone, so a part of the plan can be made anew. */
+  readonly isByRow: boolean;
+}
+
+/** Runs a statement and keeps its rows under `id`, or gets more of those from a byte on. */
+export type SqlRequest = { readonly id: string } & (Selection | { readonly from: number });
+
+export interface Selection {
+  readonly sql: string;
+  readonly timeoutMs: number;
+  readonly bytesMax: number;
+  /** Only so many of the last columns are wanted. */
+  readonly lastCount?: number | undefined;
+  /** Becomes the first cell of each row. */
+  readonly label?: number | undefined;
+}
+
+export interface SqlPage extends SqlRows {
+  readonly byteCount: number;
+}
+
+/** The partitions that one statement reads, which are all in one version. */
+export interface SqlReading {
+  readonly version: Version;
+  readonly partitions: readonly SqlPartition[];
+  /** What is left of the statement's time. */
+  restMs(): number;
+  /** Throws if the statement is no longer wanted. */
+  check(): void;
+}
+
+export interface SqlPartition {
+  readonly partitionId: PartitionId;
+  /** Undefined if the partition has had no command, and so has no database. */
+  readonly ask: ((request: SqlRequest) => Promise<SqlPage>) | undefined;
+}
+
+/** These run on the node that the operator asks. All throw REQUEST_REFUSED. */
+export interface TableTools {
+  definitionsOf(version: Version): string[];
+  /** Answers as if the partitions were one database. */
+  selectWhole(reading: SqlReading, sql: string): Promise<SqlRows>;
+  /** Answers for each partition, whose id is the first column. */
+  selectEach(reading: SqlReading, sql: string): Promise<SqlRows>;
+  planChanges(reading: SqlReading, sql: string): Promise<ChangePlan>;
+}
+
+/** Checks what an operator has sent, or an entry has. @throws MalformedBytesError */
+export function parseRowChanges(given: unknown): RowChanges {
+  const { verb, table, columns, rows } = Object(given) as RowChanges;
+  const isRow = (row: RowChange): boolean =>
+    isObject(row) &&
+    (row.key === null || typeof row.key === 'string') &&
+    typeof row.hash === 'string' &&
+    [row.at, row.values].every((cells) => Array.isArray(cells) && cells.every(isCell)) &&
+    row.values.length === columns.length;
+  if (
+    ['insert', 'update', 'delete'].includes(verb) &&
+    typeof table === 'string' &&
+    Array.isArray(columns) &&
+    columns.every((column) => typeof column === 'string') &&
+    (columns.length === 0) === (verb === 'delete') &&
+    Array.isArray(rows) &&
+    rows.length <= sqlLimits.changedRowsMax &&
+    rows.every(isRow)
+  )
+    return { verb, table, columns, rows };
+  throw new MalformedBytesError('these are not the changes of a plan');
+}
+
+function isCell(cell: unknown): boolean {
+  if (!isObject(cell)) return cell === null || typeof cell === 'string' || Number.isFinite(cell);
+  const [[kind, text] = [], other] = Object.entries(cell);
+  if (typeof text !== 'string' || other !== undefined) return false;
+  if (kind !== 'integer')
+    return kind === 'blob' || (kind === 'real' && !Number.isNaN(Number(text)));
+  return /^-?\d{1,19}$/.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text);
+}
