@@ -17,6 +17,7 @@ import { noteChangeOfAnyKey, noteCommand, noteSwitch } from './changes.ts';
 import { copiedResult, failureAt, outcomeOf } from './commands.ts';
 import { applyConsumerStep, consumerCall, isEarlyStep, journalFull } from './consumers.ts';
 import { Context, type Occasion, Refused } from './context.ts';
+import { applyRowChanges } from './corrections.ts';
 import { type FailedTimers, noteFailedTimer } from './failed-timers.ts';
 import {
   type Call,
@@ -32,6 +33,7 @@ import { countOtherKeys } from './keys.ts';
 import { upgradeMarks } from './marks.ts';
 import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
+import { sqlCall } from './tables.ts';
 import {
   editedVersion,
   otherKind,
@@ -126,6 +128,10 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
       partitionId: entry.partitionId,
       version: version.number,
     });
+  if (name === sqlCall) {
+    const occasion = { version, entry, ordinal: 0, key: '', timeMs: advance(replica.store, entry) };
+    return applyRowChanges(replica, occasion, call.inputs[0]);
+  }
   const command = version.commands.get(name);
   if (command === undefined) throw editedVersion(version, name);
   const timeMs = advance(replica.store, entry);
