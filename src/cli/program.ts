@@ -7,6 +7,7 @@ import { releaseVersion } from '../base/release.ts';
 import { choosing, examplesText } from './command.ts';
 import { addBackupCommands } from './commands/backup.ts';
 import { addBalanceCommands } from './commands/balance.ts';
+import { addCallCommands } from './commands/call.ts';
 import { addCertificateCommands } from './commands/certs.ts';
 import { addRebuildCommand, addVerifyCommand } from './commands/comparison.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
@@ -24,6 +25,7 @@ import { addRecoverCommands } from './commands/recover.ts';
 import { addReplayCommand } from './commands/replay.ts';
 import { addScheduleCommands } from './commands/schedules.ts';
 import { addDemoCommand, addServeCommand } from './commands/serve.ts';
+import { addSqlCommand } from './commands/sql.ts';
 import { addUpgradeCommand } from './commands/upgrade.ts';
 import { addWalCommands } from './commands/wal.ts';
 import { addWatchCommand } from './commands/watch.ts';
@@ -45,6 +47,10 @@ export function buildProgram(entryFile: string): Command {
   addRangeCommands(program);
   addLeaseCommands(program);
   addKeepCommand(program);
+
+  program.commandsGroup('Use and correct services:');
+  addCallCommands(program);
+  addSqlCommand(program);
 
   program.commandsGroup('Coordinate programs:');
   addLockCommand(program);

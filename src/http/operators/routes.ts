@@ -27,6 +27,9 @@ import {
   setBalance,
   splitPartition,
 } from './partitions.ts';
+import { callOperation, showState } from './services/calls.ts';
+import { applyRows } from './services/changes.ts';
+import { planRows, selectRows } from './services/sql.ts';
 import { getHealth, getReadiness, getStatus } from './status.ts';
 import { getUpgrade } from './upgrade.ts';
 
@@ -55,6 +58,11 @@ const routes: RouteGroup<Served>['routes'] = {
   'GET /v1/members': { answer: getMembers, isForOperators, openTo: 'monitors' },
   'POST /v1/members': { answer: setMembers, isForOperators },
   'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
+  'POST /v1/call': { answer: callOperation },
+  'POST /v1/state': { answer: showState },
+  'POST /v1/sql': { answer: selectRows },
+  'POST /v1/sql/plan': { answer: planRows },
+  'POST /v1/sql/apply': { answer: applyRows },
   'GET /metrics': { ...metricsRoute, openTo: 'monitors' },
   'GET /healthz': { answer: getHealth, isForOperators, probe: 'health' },
   'GET /readyz': { answer: getReadiness, isForOperators, probe: 'readiness' },
