@@ -26,6 +26,8 @@ export interface Releases {
   hasServices: boolean;
   /** Whether a replica on this node has an upgraded journal. */
   hasUpgradedJournal: boolean;
+  /** Whether a built-in machine on this node has a version that generation 6 lacks. */
+  hasGatedVersion: boolean;
   /** Whether this node has a skipped entry. */
   hasSkips: boolean;
   /** Where this node had moved before its upgrade. */

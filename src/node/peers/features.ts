@@ -102,6 +102,12 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   },
   // A partition with such an entry upgrades its journal, which shows the use.
   callers: { generation: 7, title: 'commands that know their caller', stored: {} },
+  // Version 3 of the built-in machines, which only the recipes have.
+  queues: {
+    generation: 7,
+    title: 'pausing and draining queues, cancelling and promoting jobs',
+    stored: { isUsed: ({ releases }) => releases.hasGatedVersion },
+  },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
 };
 

@@ -46,6 +46,7 @@ export { isGettingReplicas, nodesOf, ownReplicaId } from './members.ts';
 export { Outbox } from './outbox.ts';
 export {
   hearRelease,
+  noteGatedVersion,
   noteJournalUpgraded,
   noteLedgerUsed,
   noteServicesUsed,

@@ -23,6 +23,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasLedger: false,
     hasServices: false,
     hasUpgradedJournal: false,
+    hasGatedVersion: false,
     hasSkips: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
@@ -103,6 +104,11 @@ export function noteLedgerUsed({ releases }: Peers): void {
 /** Some partition has a version that a step has chosen, here or on a peer. */
 export function noteServicesUsed({ releases }: Peers): void {
   releases.hasServices = true;
+}
+
+/** A built-in machine on this node has a version that generation 6 lacks. */
+export function noteGatedVersion({ releases }: Peers): void {
+  releases.hasGatedVersion = true;
 }
 
 /** A replica on this node has an upgraded journal. */

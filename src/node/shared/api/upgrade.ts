@@ -23,6 +23,7 @@ export type FeatureName =
   | 'journals'
   | 'skips'
   | 'callers'
+  | 'queues'
   | 'outcomes';
 
 /** A member that keeps the cluster from using a feature. */
