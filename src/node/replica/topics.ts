@@ -1,6 +1,7 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/index.ts';
+import { demandTopic } from './agenda/demands.ts';
 import { versionsTopic } from './agenda/survey.ts';
 import { trialTopic } from './agenda/trials.ts';
 import { ledgerTopic, resultsTopic } from './calls/ledger-calls.ts';
@@ -39,6 +40,7 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   shortageTopic,
   progressTopic,
   versionsTopic,
+  demandTopic,
   trialTopic,
   skipsTopic,
 ];

@@ -6,6 +6,7 @@ import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
 import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
+import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
 import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
 import { planSwitch, type SwitchPlan } from './switch-plan.ts';
@@ -21,7 +22,7 @@ export interface EarlyCall {
 
 /**
  * Resolves once the partition has left the version, or the map.
- * @throws MACHINE_VERSION, ABORTED, NODE_CLOSED
+ * @throws MACHINE_VERSION, UPGRADE_NEEDED, ABORTED, NODE_CLOSED
  */
 export async function awaitSwitch(
   replicas: Replicas,
@@ -33,9 +34,11 @@ export async function awaitSwitch(
   const limits = limitsOf(replicas, options);
   // A node that has just been restarted may not be connected to this one yet.
   const patientUntilMs = nowMs(replicas) + replicas.settings.electionMs;
+  const demand = { partitionId, version: version + 1 };
   let obstacles: readonly VersionObstacle[] = [];
   const isSwitched = await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
+    if (isGated(replicas, demand)) demandVersion(replicas, demand);
     const found = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
     const plan = found && planSwitch(found, partitionId);
     if (plan === undefined || plan.version > version) return plan !== undefined;
@@ -47,7 +50,8 @@ export async function awaitSwitch(
       ({ reason }) =>
         reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= patientUntilMs),
     );
-    if (isBlocked) throw versionRefusal(call, obstacles);
+    if (isBlocked)
+      throw isGated(replicas, demand) ? gateRefusal(obstacles) : versionRefusal(call, obstacles);
     return false;
   });
   if (isSwitched === undefined) throw versionRefusal(call, obstacles);

@@ -4,7 +4,12 @@
 import { isThenable } from '../../../base/thenables.ts';
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { checkUpgraded, noteJournalUpgraded, noteServicesUsed } from '../../peers/index.ts';
+import {
+  checkUpgraded,
+  noteGatedVersion,
+  noteJournalUpgraded,
+  noteServicesUsed,
+} from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
 import { lackedVersion } from '../machine-failed.ts';
 import { spaceHere } from '../replicas.ts';
@@ -12,6 +17,7 @@ import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { markDirty } from '../turns.ts';
+import { ungatedVersionMax } from './switch-plan.ts';
 
 /** Called when a machine is created, and after a snapshot, a split, a merge or a switch. */
 export function reviewVersion(replicas: Replicas, partition: Partition): void {
@@ -43,6 +49,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versioning.agenda = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
+  if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
   wakeWrites(replicas, partition);

@@ -121,7 +121,7 @@ export async function survey(
       return { nodeId, replicaId, facts, contact: isHeard ? 'heard' : isDown ? 'down' : 'lost' };
     }),
   );
-  return { members, gate: obstaclesOf(peers, 'services') };
+  return { members, gate: obstaclesOf(peers, 'services'), laterGate: obstaclesOf(peers, 'queues') };
 }
 
 /**

@@ -44,7 +44,12 @@ export interface Survey {
   readonly members: readonly Member[];
   /** What is in the way of the feature `services`. */
   readonly gate: readonly FeatureObstacle[];
+  /** What is in the way of the versions of built-in machines beyond `ungatedVersionMax`. */
+  readonly laterGate?: readonly FeatureObstacle[];
 }
+
+/** Every release with the feature `services` has the built-in machines up to this version. */
+export const ungatedVersionMax = 2;
 
 export interface SwitchPlan {
   /** The latest version that a replica has reached. */
@@ -67,14 +72,25 @@ interface Party extends Pick<Member, 'nodeId' | 'contact'> {
   readonly facts: Facts | undefined;
   readonly hasReplica: boolean;
   readonly gate: FeatureObstacle['reason'] | undefined;
+  /** Only for a built-in machine. */
+  readonly laterGate: FeatureObstacle['reason'] | undefined;
 }
 
-export function planSwitch(survey: Survey, partitionId: PartitionId): SwitchPlan {
+/** @param wantedVersion `nextVersion` goes no further */
+export function planSwitch(
+  survey: Survey,
+  partitionId: PartitionId,
+  wantedVersion: number = Infinity,
+): SwitchPlan {
   const parties = partiesOf(survey, partitionId);
   const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
-  const limits = parties.map((party) => limitOf(party, version));
-  const allowed = Math.min(newestVersion, ...limits.map((limit) => limit?.[0] ?? Infinity));
+  const limits = parties.map((party) => gatedLimitOf(party, version));
+  const allowed = Math.min(
+    newestVersion,
+    wantedVersion,
+    ...limits.map((limit) => limit?.[0] ?? Infinity),
+  );
   const nextVersion = version === 0 ? firstVersion(parties) : Math.max(version, allowed);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
@@ -104,18 +120,50 @@ export function failedTrial(
   return { nodeId, reason: 'migration', message };
 }
 
-function partiesOf({ members, gate }: Survey, partitionId: PartitionId): Party[] {
+function partiesOf({ members, gate, laterGate = [] }: Survey, partitionId: PartitionId): Party[] {
   const told = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
   const [newest] = told.sort((one, other) => other.confIndex - one.confIndex);
+  const isBuiltIn = members.some(({ facts }) => facts?.get(partitionId)?.isBuiltIn);
   const parties = members.map(({ nodeId, replicaId, contact, facts }) => ({
     nodeId,
     contact,
     facts: facts?.get(partitionId),
     hasReplica: newest?.replicaIds.includes(replicaId) ?? true,
     gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
+    laterGate: isBuiltIn ? laterGate.find((each) => each.nodeId === nodeId)?.reason : undefined,
   }));
-  const isBuiltIn = parties.some(({ facts }) => facts?.isBuiltIn);
-  return isBuiltIn ? parties.filter((each) => each.facts ?? each.gate) : parties;
+  if (!isBuiltIn) return parties;
+  // A silent member makes no trial, but its release may still limit the version.
+  return parties.flatMap((each) => {
+    if (each.facts ?? each.gate) return each;
+    return each.laterGate ? { ...each, hasReplica: false } : [];
+  });
+}
+
+const gatedLimits: Readonly<Record<FeatureObstacle['reason'], Limit>> = {
+  earlierRelease: [
+    ungatedVersionMax,
+    'earlierRelease',
+    'runs an earlier release of Kommander; upgrade it',
+  ],
+  hold: [
+    ungatedVersionMax,
+    'holdGeneration',
+    'has the option holdGeneration; restart it without that option',
+  ],
+  unheard: [
+    ungatedVersionMax,
+    'down',
+    'may run an earlier release of Kommander; start it, or remove it',
+  ],
+};
+
+/** The release of a member limits a built-in machine even while that member is down. */
+function gatedLimitOf(party: Party, version: number): Limit | undefined {
+  const { facts, gate, laterGate } = party;
+  if (laterGate === undefined) return limitOf(party, version);
+  const limit = (facts ?? gate) && limitOf(party, version);
+  return limit && limit[0] < ungatedVersionMax ? limit : gatedLimits[laterGate];
 }
 
 /**

@@ -12,6 +12,7 @@ import { checkTrusted } from '../comparison/trusting.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { wantedVersionOf } from './demands.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
 import { heldVersionOf, machineNameOf } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
@@ -53,6 +54,7 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
   if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
     return false;
   if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;
+  if (version >= wantedVersionOf(replicas, partition)) return false;
   return version < (heldVersionOf(replicas, partition) ?? newestVersion);
 }
 
@@ -64,7 +66,10 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
     partitions.map(({ id }) => id),
   );
   const open = partitions
-    .map((partition) => ({ partition, ...planSwitch(found, partition.id) }))
+    .map((partition) => ({
+      partition,
+      ...planSwitch(found, partition.id, wantedVersionOf(replicas, partition)),
+    }))
     .filter(({ version, nextVersion }) => nextVersion > version);
   for (const group of groupsOf(
     replicas,
@@ -174,7 +179,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   const { id: partitionId } = partition;
   /** The replicas that have yet to pass; undefined if the switch is not possible. */
   const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
-    const plan = planSwitch(await survey(replicas, [partitionId]), partitionId);
+    const found = await survey(replicas, [partitionId]);
+    const plan = planSwitch(found, partitionId, wantedVersionOf(replicas, partition));
     const isOpen = plan.version < version && plan.nextVersion === version;
     return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
   };

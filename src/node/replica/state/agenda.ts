@@ -59,6 +59,8 @@ export interface Versioning {
   isBeginning: boolean;
   /** Until this tick, a caller is taken to wait for a switch. */
   awaitedUntilTick: number;
+  /** The last demand for a gated version of a built-in machine. */
+  demand?: { readonly version: number; readonly untilTick: number };
 }
 
 export interface Trial {

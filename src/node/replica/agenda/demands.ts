@@ -1,0 +1,68 @@
+// A partition usually switches to the newest version that all can run. A later version of a built-in
+// machine ends the way back to an earlier release, so it comes only when a caller needs that very
+// version. The question of a survey cannot say which one that is: earlier releases read it too.
+
+import { nothing, record, whole } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { few } from '../../../base/wording.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { features, peerHas, type Topic, tryInquire } from '../../peers/index.ts';
+import type { VersionObstacle } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { ungatedVersionMax } from './switch-plan.ts';
+
+interface Demand {
+  readonly partitionId: PartitionId;
+  readonly version: number;
+}
+
+export const demandTopic: Topic<Demand, void, Replicas> = {
+  name: 'versions.demand',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: record<Demand>({ partitionId: whole, version: whole }),
+  response: nothing,
+  answer: noteDemand,
+};
+
+export function isGated({ partitions }: Replicas, { partitionId, version }: Demand): boolean {
+  return (
+    partitions.get(partitionId)?.versioning?.agenda.isBuiltIn === true &&
+    version > ungatedVersionMax
+  );
+}
+
+/** Only an operator can remove these obstacles, so clients do not repeat a call that gets this. */
+export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderError {
+  const why = few(obstacles.map(({ message }) => message)).join('. ');
+  return new KommanderError(
+    `${features.queues.title} are not available yet, and nothing was changed: ${why}`,
+    {
+      code: 'UPGRADE_NEEDED',
+      details: { peer: obstacles[0]?.nodeId ?? '' },
+    },
+  );
+}
+
+/** Tells all members of a gated version. A caller repeats this for as long as it waits. */
+export function demandVersion(replicas: Replicas, demand: Demand): void {
+  const { peers } = replicas;
+  noteDemand(replicas, demand);
+  const call = { topic: demandTopic, request: demand };
+  for (const peer of peers.table.keys())
+    if (peerHas(peers, peer, 'queues')) void tryInquire(peers, peer, call);
+}
+
+function noteDemand({ partitions, node, settings }: Replicas, demand: Demand): void {
+  const versioning = partitions.get(demand.partitionId)?.versioning;
+  const untilTick = node.tickCount + 2 * settings.electionTicks;
+  if (versioning !== undefined) versioning.demand = { version: demand.version, untilTick };
+}
+
+/** The latest version to which the leader may switch the partition now. */
+export function wantedVersionOf({ node }: Replicas, { versioning }: Partition): number {
+  if (!versioning?.agenda.isBuiltIn) return Infinity;
+  const { version = 0, untilTick = 0 } = versioning.demand ?? {};
+  return Math.max(ungatedVersionMax, node.tickCount < untilTick ? version : 0);
+}
