@@ -23,6 +23,8 @@ export interface Agenda {
    * Then a switch does not wait for a member that is down, if its release is known.
    */
   readonly isBuiltIn?: boolean;
+  /** Whether the machine reports findings and gauges of its own. */
+  readonly hasHealth?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */

@@ -3,6 +3,7 @@
 import type { Codec, CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { CommandContext, Operation } from './commands/operations.ts';
+import type { Health } from './health.ts';
 
 /** The position of a command in the log. It is the same on every replica. */
 export type CommandEntry = Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
@@ -59,6 +60,11 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
    * so a switch does not wait for a member that is down.
    */
   readonly builtIn?: boolean;
+  /**
+   * Only for those machines too: what a replica reports, in whichever version it is. After
+   * undefined, it is asked again only when its state has changed.
+   */
+  _health?(state: NoInfer<State>, nowMs: number): Health | undefined;
   /**
    * Makes this version's state of the previous one's, or changes that state in place. For a state
    * in SQLite, it may be SQL.

@@ -197,6 +197,7 @@ function agendaOf(replica: Replica): Agenda {
     newestVersion: versions.newest.number,
     isOnDemand: isOnDemand(versions, header.version),
     isBuiltIn: versions.newest.definition.builtIn === true,
+    ...(versions.newest.definition._health && { hasHealth: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),

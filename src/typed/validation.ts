@@ -47,6 +47,7 @@ const definitionTable: OptionTable<AnyDefinition> = {
   migrateTimer: aFunction,
   switchOnDemand: aFlag,
   builtIn: aFlag,
+  _health: aFunction,
   check: aFunction,
   accepts: aFunction,
   frees: aFunction,

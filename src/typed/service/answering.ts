@@ -7,6 +7,7 @@ import type { Operation } from '../commands/operations.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
 import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
+import type { Health } from '../health.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { type Backlog, backlogsOf } from './backlogs.ts';
@@ -61,9 +62,10 @@ export interface Troubles {
   /** When the first timer is due, by the clock of the nodes. */
   readonly dueMs: number | undefined;
   readonly stateBytes: number | undefined;
+  readonly health?: Health | undefined;
 }
 
-function troublesOf({ store, versions, failedTimers }: Replica): Troubles {
+function troublesOf({ store, versions, failedTimers }: Replica, nowMs: unknown): Troubles {
   const version = versionAt(versions, store.header.version || versions.newest.number);
   const first = store.timers.first();
   return {
@@ -72,6 +74,7 @@ function troublesOf({ store, versions, failedTimers }: Replica): Troubles {
     timerCount: store.timers.count(),
     dueMs: first && (stampMsFor(store.header, first.dueMs) || first.dueMs),
     stateBytes: store.fileBytes,
+    health: versions.newest.definition._health?.(store.state, Number(nowMs) || 0),
   };
 }
 

@@ -19,13 +19,11 @@ import {
 import type { Services } from '../state/context.ts';
 import type { ServiceHistory } from '../state/diagnosis.ts';
 import type { ServiceReport } from './facts.ts';
+import { healthCodec } from './health-rules.ts';
 import { stageOf } from './service-rules.ts';
 import { thousandths } from './state-report.ts';
 
-const request = encodeRequest(
-  { name: '_troubles', key: '', firstVersion: 1, lastVersion: 1, inputs: [] },
-  0,
-);
+const call = { name: '_troubles', key: '', firstVersion: 1, lastVersion: 1 };
 
 /** Called once per election timeout, and before an explanation. Never rejects. */
 export async function watchServices(services: Services): Promise<void> {
@@ -35,19 +33,26 @@ export async function watchServices(services: Services): Promise<void> {
   const asked: Promise<void>[] = [];
   for (const partition of partitions.values()) {
     if (!isWatched(services, partition)) continue;
-    const history = known.get(partition.id) ?? { index: 0, isAsking: false, stages: new Map() };
+    const history: ServiceHistory = known.get(partition.id) ?? {
+      index: 0,
+      isAsking: false,
+      stages: new Map(),
+    };
     known.set(partition.id, history);
-    if (history.isAsking || history.index === partition.applying.lastApplied)
-      logStages(services, partition, history);
+    // What a machine reports of itself changes with the time too.
+    const isCurrent = history.index === partition.applying.lastApplied && !history.troubles?.health;
+    if (history.isAsking || isCurrent) logStages(services, partition, history);
     else asked.push(ask(services, partition, history));
   }
   await Promise.all(asked);
 }
 
 function isWatched({ cluster }: Services, partition: Partition | undefined): boolean {
-  if (partition?.versioning?.agenda.journal === undefined || partition.stopped) return false;
+  if (partition?.versioning === undefined || partition.stopped) return false;
+  const { journal, hasHealth, version } = partition.versioning.agenda;
   return (
-    partition.versioning.agenda.version > 0 &&
+    (journal !== undefined || hasHealth === true) &&
+    version > 0 &&
     hasReplica(partition) &&
     cluster.map.entries.has(partition.id)
   );
@@ -62,6 +67,7 @@ async function ask(
   const index = applying.lastApplied;
   history.isAsking = true;
   try {
+    const request = encodeRequest({ ...call, inputs: [services.settings.clock.wallMs()] }, 0);
     const bytes = await machine?.query?.(request);
     history.troubles = bytes && ((dataCodec.decode(bytes) as Answer)[1] as Troubles);
     history.index = index;
@@ -147,6 +153,7 @@ export const servicesTopic: Topic<void, readonly ServiceReport[], Services> = {
           message: text,
         }),
       ),
+      health: optional(healthCodec),
     }),
     1_048_576,
   ),

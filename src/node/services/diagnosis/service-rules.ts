@@ -8,6 +8,7 @@ import type { Troubles } from '../../../typed/service/answering.ts';
 import type { Backlog } from '../../../typed/service/backlogs.ts';
 import { type Finding, messageText } from '../../shared/index.ts';
 import type { Facts, ServiceReport } from './facts.ts';
+import { healthFindings } from './health-rules.ts';
 import { about, partitionsText } from './partition-rules.ts';
 
 type Stage = 'stuck' | 'blocking' | 'overtaken';
@@ -55,6 +56,7 @@ export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Find
       ...failedFindings(consumer),
     ]),
     ...timerFindings(sorted, wallMs),
+    ...latest.flatMap(healthFindings),
   ];
 }
 
