@@ -9,6 +9,7 @@ import { usesOf } from '../../shared/index.ts';
 import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Services } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
+import { healthRows } from './health-rows.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 import { callSeries, serviceSeries } from './service-series.ts';
 
@@ -417,6 +418,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     labels: ['machine', 'consumer'],
     measure: ({ services }) => consumerSeries(services, (sum, it) => sum + it.failedCount),
   },
+  ...healthRows,
   {
     name: 'kommander.timer.delay',
     kind: 'histogram',
