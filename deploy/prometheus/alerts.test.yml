@@ -226,6 +226,31 @@ tests:
           - { labels: '{alertname="KommanderMemoryFull", subject="a"}', value: 1 }
           - { labels: '{alertname="KommanderMemoryNearlyFull", subject="b"}', value: 1 }
 
+  - name: each trouble of queues and schedules has one alert, and a paused queue has none
+    interval: 1m
+    input_series:
+      - series: kommander_findings{job="k", node_id="a", cause="jobs-failed", severity="warning"}
+        values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="jobs-waiting", severity="warning"}
+        values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="queues-nearly-full", severity="warning"}
+        values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="schedule-overdue", severity="warning"}
+        values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="schedule-failed", severity="warning"}
+        values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="queue-paused", severity="info"}
+        values: 1x4
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="KommanderJobsFailed"}', value: 1 }
+          - { labels: '{alertname="KommanderJobsWaiting"}', value: 1 }
+          - { labels: '{alertname="KommanderQueuesNearlyFull"}', value: 1 }
+          - { labels: '{alertname="KommanderScheduleOverdue"}', value: 1 }
+          - { labels: '{alertname="KommanderScheduleFailed"}', value: 1 }
+
   - name: failed writes have their alert unless a full node explains them
     interval: 1m
     input_series:

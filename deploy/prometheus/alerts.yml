@@ -74,6 +74,37 @@ groups:
         annotations:
           summary: A consumer does not keep up with its events, or has lost some
           description: *explain
+      # kommander_queue_jobs names the queue.
+      - alert: KommanderJobsFailed
+        expr: max by (job, cause, severity) (kommander_findings{cause="jobs-failed"}) > 0
+        for: 1m
+        annotations:
+          summary: Jobs have failed for good, and wait to be retried or removed
+          description: *explain
+      - alert: KommanderJobsWaiting
+        expr: max by (job, cause, severity) (kommander_findings{cause="jobs-waiting"}) > 0
+        for: 1m
+        annotations:
+          summary: A ready job has waited more than 5 minutes for a worker
+          description: *explain
+      - alert: KommanderQueuesNearlyFull
+        expr: max by (job, cause, severity) (kommander_findings{cause="queues-nearly-full"}) > 0
+        for: 1m
+        annotations:
+          summary: The queues are so long that pushes will soon be refused
+          description: *explain
+      - alert: KommanderScheduleOverdue
+        expr: max by (job, cause, severity) (kommander_findings{cause="schedule-overdue"}) > 0
+        for: 1m
+        annotations:
+          summary: A schedule is due, and no process runs it
+          description: *explain
+      - alert: KommanderScheduleFailed
+        expr: max by (job, cause, severity) (kommander_findings{cause="schedule-failed"}) > 0
+        for: 1m
+        annotations:
+          summary: The last run of a schedule has failed
+          description: *explain
       - alert: KommanderClockOff
         expr: max by (job, cause, severity, subject) (kommander_findings{cause="clock-off"}) > 0
         for: 2m
@@ -112,6 +143,7 @@ groups:
             cause!~"node-down|node-unreachable|link-cut|quorum-lost|quorum-unreachable|disk-full|disk-slow",
             cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
             cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed",
+            cause!~"jobs-failed|jobs-waiting|queues-nearly-full|schedule-overdue|schedule-failed",
             cause!~"consumer-stuck|consumer-overtaken"
           }) > 0
         for: 2m

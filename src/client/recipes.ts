@@ -5,8 +5,14 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { newContext } from '../recipes/calls/context.ts';
 import { followingLink, type RemoteLink } from '../recipes/calls/following.ts';
 import { type Call, jsonTextOf } from '../recipes/operation.ts';
-import type { ScheduleStatus } from '../recipes/schedules/schedule.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
+import {
+  type Listed,
+  type ListMethods,
+  listMethods,
+  type Page,
+  type PageRequest,
+} from '../recipes/watching/lists.ts';
 import type { CallOptions, Client } from './api.ts';
 import { whenAdmitted } from './core/admission.ts';
 import { checkOptions, getRules, scheduleListRules, writeRules } from './core/arguments.ts';
@@ -33,13 +39,13 @@ type Terms = Omit<RecipeOperation, 'op' | 'call'>;
 export function recipesOf(
   writer: Writer,
   ownerId: string,
-): SharedRecipes & Pick<Client, 'listSchedules' | 'close'> {
+): SharedRecipes & ListMethods & Pick<Client, 'close'> {
   const closing = new AbortController();
   const context = newContext(followingLink(linkOf(writer, ownerId)), closing.signal);
   const closed = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
   return {
     ...sharedRecipes(context),
-    listSchedules: (options) => listSchedules(writer, options),
+    ...listMethods((list, request, options) => readPage(writer, list, request, options)),
     async close() {
       await Promise.all([...context.stops].map((stop) => stop()));
       closing.abort(new KommanderError('the client is closed', closed));
@@ -89,32 +95,36 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
   };
 }
 
-async function listSchedules(
+/** The routes of lists serve read-only tokens too, unlike the calls of a link. */
+async function readPage<List extends keyof Listed>(
   writer: Writer,
-  options: Parameters<Client['listSchedules']>[0] = {},
-): Promise<ScheduleStatus[]> {
+  list: List,
+  { prefix, after }: PageRequest,
+  options: CallOptions,
+): Promise<Page<Listed[List]>> {
   checkOptions(options, scheduleListRules);
-  const path = `/v1/schedules?prefix=${encodeURIComponent(options.prefix ?? '')}&after=`;
-  const all: ScheduleStatus[] = [];
-  for (let after = ''; ; ) {
-    const request: Request<Fields> = {
-      method: 'GET',
-      key: recipesKey,
-      path: () => path + encodeURIComponent(after),
-      async take(reply) {
-        const fields = fieldsIn(await reply.text());
-        return Array.isArray(fields.schedules) ? fields : undefined;
-      },
-    };
-    const page = await whenAdmitted(writer, options, (limits) =>
-      callServers(writer, request, limits),
-    );
-    // JSON has null where `scheduleStatus` has undefined.
-    for (const { nextMs, last, ...rest } of page.schedules as ScheduleStatus[])
-      all.push({ ...rest, nextMs: nextMs ?? undefined, last: last ?? undefined });
-    if (typeof page.next !== 'string' || page.next <= after) return all;
-    after = page.next;
-  }
+  const request: Request<Fields> = {
+    method: 'GET',
+    key: recipesKey,
+    path: () => `/v1/${list}?prefix=${inQuery(prefix)}&after=${inQuery(after)}`,
+    async take(reply) {
+      const fields = fieldsIn(await reply.text());
+      return Array.isArray(fields[list]) ? fields : undefined;
+    },
+  };
+  const page = await whenAdmitted(writer, options, (limits) =>
+    callServers(writer, request, limits),
+  );
+  // JSON has null where a node's lists have undefined.
+  const entries = (page[list] as object[]).map((entry) =>
+    Object.fromEntries(Object.entries(entry).map(([field, value]) => [field, value ?? undefined])),
+  );
+  const next = typeof page.next === 'string' ? page.next : undefined;
+  return { entries: entries as object[] as Listed[List][], next };
+}
+
+function inQuery(text: string): string {
+  return encodeURIComponent(text.toWellFormed());
 }
 
 function forRecipes(cause: unknown): never {

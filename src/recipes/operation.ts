@@ -5,6 +5,9 @@ import * as v from 'valibot';
 import { isJson, KommanderError } from './library.ts';
 import type { State } from './state.ts';
 
+/** The versions of `recipeMachine`. */
+export type Version = 1 | 2 | 3;
+
 export interface Operation<Fields = never, Result = unknown> {
   readonly kind: string;
   /** @throws INVALID_ARGUMENT */
@@ -12,7 +15,12 @@ export interface Operation<Fields = never, Result = unknown> {
   /** For a command that has more options than every write has. @throws INVALID_ARGUMENT */
   readonly checkOptions?: (options: unknown) => void;
   /** The first version of `recipeMachine` that has the command. */
-  readonly since: 1 | 2;
+  readonly since: Version;
+  /**
+   * For a command of version 3: its result if it would change nothing, so that a mistyped name or
+   * id does not make the partition switch.
+   */
+  readonly idle?: (state: State, fields: Fields) => { readonly result: Result } | undefined;
   /** Queries, and commands in version 1, get no `log`. */
   readonly run: (state: State, fields: Fields, log?: Log) => Result;
 }
@@ -118,7 +126,7 @@ function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
  */
 export function runnerOf(
   operations: readonly Operation[],
-  version: 1 | 2,
+  version: Version,
 ): (state: State, call: Call, log?: Log) => unknown {
   const byKind = new Map(operations.map((each) => [each.kind, each]));
   return (state, call, log) => {
@@ -134,7 +142,7 @@ export function runnerOf(
  * release apply it, and this replica would diverge from them.
  * Version 1 must do as 0.2.0 does, which has no schedules.
  */
-function unknownOperation(kind: unknown, version: 1 | 2): Error {
+function unknownOperation(kind: unknown, version: Version): Error {
   const pattern = /^(lease|lock|map|queue|schedule|sequence)\.\w+$/;
   const recipe = typeof kind === 'string' ? pattern.exec(kind)?.[1] : undefined;
   if (recipe === undefined || (recipe === 'schedule' && version === 1))

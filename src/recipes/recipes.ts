@@ -21,6 +21,7 @@ import { linkOf, partitionOf } from './node/partition.ts';
 import { startRunning } from './node/running.ts';
 import { names } from './schedules/table.ts';
 import { type SharedRecipes, sharedRecipes } from './shared.ts';
+import { type ListMethods, listMethods, pageReaders } from './watching/lists.ts';
 
 export interface RecipesOptions {
   /** The partition that runs `recipeMachine`. Default: the one of its name in `machines`, or 1. */
@@ -30,7 +31,7 @@ export interface RecipesOptions {
 }
 
 /** The recipes of a client, and those that need a node. */
-export interface Recipes extends SharedRecipes, AsyncDisposable {
+export interface Recipes extends SharedRecipes, ListMethods, AsyncDisposable {
   map<Value = unknown>(name: string): ReplicatedMap<Value>;
   /**
    * Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every
@@ -73,6 +74,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   return {
     map: (name) => mapOf(context, name),
     ...sharedRecipes(context),
+    ...listMethods((list, request, given) => pageReaders[list](context, request, given)),
     leaderTask: (name, task, given) => startLeaderTask(context, { ...given, name, task }),
     scheduleNames: (given) => ask(context, names, {}, given),
     close,

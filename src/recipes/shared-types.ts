@@ -5,7 +5,7 @@ export type { PatienceOptions } from './calls/waiting.ts';
 export type { Lease } from './leases/lease.ts';
 export type { LeaseOptions } from './leases/request.ts';
 export type { ElectedLeader, Election } from './locks/election.ts';
-export type { Lock, LockHolder } from './locks/lock.ts';
+export type { Lock, LockHolder, LockStatus } from './locks/lock.ts';
 export type * from './queues/types.ts';
 export type { EndedRun, ScheduleRun } from './schedule-state.ts';
 export type { ScheduledTask } from './schedules/caller.ts';

@@ -14,6 +14,7 @@ export const limits = {
   /** Held locks, places in their lines, jobs from `take`, and workers that have jobs. */
   leasesMax: 10_000,
   schedulesMax: 1_000,
+  pausedQueuesMax: 10_000,
 } as const;
 
 export interface State {
@@ -31,6 +32,8 @@ export interface State {
   lastItemId: number;
   /** Absent in version 1. The errors of failed jobs may take it beyond `queuedSizeMax`. */
   queuedSize?: number;
+  /** The queues that hand out no jobs, also those without any. Absent before version 3. */
+  pausedQueues?: Set<string>;
   /** The maps that have entries. Entries are in the order of their revisions. */
   readonly maps: Map<string, Map<string, StoredChange>>;
   /** Counts the changes of all maps. */

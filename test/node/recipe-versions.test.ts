@@ -1,10 +1,12 @@
-// When a partition of the recipes switches to version 2, and what happens while it cannot.
+// When a partition of the recipes switches to a later version, and what happens while it cannot.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { openRecipes, type Recipes, recipeMachine } from '../../src/recipes/index.ts';
 import { emptyState } from '../../src/recipes/state.ts';
+import type { AnyDefinition } from '../../src/typed/definition.ts';
+import { versionsOf as versionsIn } from '../../src/typed/service/versions.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 import { recipeTest, switchedMachine } from '../support/recipe-stage.ts';
 
@@ -31,7 +33,7 @@ for (const [option, settings] of Object.entries({
     assert.equal(await cluster.drive(sequence.next()), 2);
     await cluster.run(100);
     assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
-    const tooHigh = await cluster.driveFailure(cluster.node('b').requireVersion(id, 3));
+    const tooHigh = await cluster.driveFailure(cluster.node('b').requireVersion(id, 4));
     assert.equal(tooHigh.code, 'INVALID_ARGUMENT');
   });
 }
@@ -113,14 +115,18 @@ recipeTest(
     const queue = a.queue('q');
     const found = [queue.retryFailed(1), queue.removeFailed(1), a.removeSchedule('s')];
     assert.deepEqual(await Promise.all(found), [false, false, false]);
+    const id = await queue.push(1);
+    const idle = [queue.cancel(id + 1), queue.promote(id), queue.resume(), a.queue('r').drain()];
+    assert.deepEqual(await Promise.all(idle), [false, false, false, 0]);
+    assert.equal((await queue.find(id))?.state, 'ready');
+    assert.equal((await a.listQueues()).length, 1);
     assert.deepEqual(versionsOf(cluster), [undefined]);
   },
   { nodes: 1 },
 );
 
 test('version 1 ignores the fields of a command that 0.2.0 ignores', () => {
-  const { previous } = recipeMachine.definition as { previous?: { definition: object } };
-  const { definition } = must(previous, 'it is version 1');
+  const { definition } = versionsIn(recipeMachine.definition as AnyDefinition).oldest;
   const { apply } = definition as { apply: (...given: unknown[]) => unknown };
   const state = emptyState();
   const run = (kind: string, fields: object) => apply(state, { kind, ...fields }, { index: 1 });
@@ -137,9 +143,42 @@ test('version 1 ignores the fields of a command that 0.2.0 ignores', () => {
   assert.throws(() => run('schedule.later', {}), /no recipe has such an operation/);
 });
 
-test('version 2 stops at a command of a later release, whatever its recipe', () => {
+test('the last version stops at a command of a later release, whatever its recipe', () => {
   for (const recipe of ['lease', 'lock', 'map', 'queue', 'schedule', 'sequence'])
     assert.throws(() => switchedMachine(Date.UTC(2030, 0)).run(`${recipe}.later`, {}), {
       code: 'APPLY_FAILED',
     });
+});
+
+test('version 2 stops at the commands of version 3, as 0.3.0 does', () => {
+  const { all } = versionsIn(recipeMachine.definition as AnyDefinition);
+  const entry = { partitionId: 1, index: 1, term: 1, timestamp: 0 };
+  for (const kind of ['queue.cancel', 'queue.promote', 'queue.pause', 'queue.drain'])
+    assert.throws(() => all[1]?.definition.apply?.(emptyState(), { kind }, entry), {
+      code: 'APPLY_FAILED',
+    });
+});
+
+test('version 3 waits for its own demand and for a member that holds the generation, also while that is down (slow)', async () => {
+  await using cluster = nodeCluster({ settings: { stateMachine: recipeMachine } });
+  await cluster.openAll();
+  await cluster.restart('c', { holdGeneration: 6 });
+  await cluster.makeLeader('a');
+  await cluster.run(200);
+  await cluster.crash('c');
+  const queue = recipesOn(cluster, 'b').queue('q');
+  await cluster.drive(queue.push(1, { delayMs: 1 }), 1_000);
+  const refusal = await cluster.driveFailure(queue.pause(), 1_000);
+  assert.equal(refusal.code, 'UPGRADE_NEEDED');
+  assert.match(refusal.message, /"c" has the option holdGeneration/);
+  await cluster.run(500);
+  await cluster.restart('c');
+  await cluster.run(500);
+  await cluster.drive(recipesOn(cluster, 'c').queue('q').push(2, { delayMs: 1 }), 1_000);
+  const wayBack = async () =>
+    (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
+  assert.deepEqual([versionsOf(cluster), await wayBack()], [[2, 2, 2], 6]);
+  assert.equal(await cluster.drive(queue.pause(), 1_000), true);
+  await cluster.run(100);
+  assert.deepEqual([versionsOf(cluster), await wayBack()], [[3, 3, 3], 7]);
 });

@@ -62,7 +62,7 @@ interface SwitchedMachine {
   readonly moveTo: (ms: number) => void;
 }
 
-/** The commands of version 2 without a node. */
+/** The commands of the last version without a node. */
 export function switchedMachine(startMs: number): SwitchedMachine {
   const state = emptyState();
   const timers = new Map<string, number>();

@@ -8,8 +8,13 @@ import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { endWithReader, show } from '../terminal/output.ts';
-import { linesText } from '../terminal/table.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
+
+interface LockFlags {
+  readonly holder?: true;
+  readonly list?: true;
+}
 
 const tokenText = 'COMMAND finds the fencing token in KOMMANDER_FENCING_TOKEN';
 
@@ -22,28 +27,34 @@ export function addLockCommand(program: Command): void {
       'Migrate from one machine at a time': 'kommander lock migration -- ./migrate.sh',
       'Do nothing if it runs elsewhere': 'kommander lock report --no-wait -- ./report.sh',
       'See who holds the lock': 'kommander lock report --holder',
+      'See all locks and elections': 'kommander lock --list',
     },
   });
   addLeaseOptions(lock)
-    .argument('<NAME>')
+    .argument('[NAME]')
     .argument('[COMMAND...]')
     .option('--no-wait', 'end at once if the lock is held')
     .option('--holder', 'print who holds the lock, and run nothing')
-    .action(async (name: string, words: string[], flags: { holder?: true }, command: Command) => {
-      if ((words.length === 0) !== (flags.holder === true))
-        throw usageError('give either "-- COMMAND" or --holder', { option: 'holder' });
-      if (flags.holder) {
-        const holder = await (await connect(command)).lock(name).holder();
-        const json = { token: holder?.token ?? 0, owner: holder?.nodeId ?? null };
-        return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
-      }
-      await runHolding(command, {
-        obtain: (client, leaseMs, patience) => client.lock(name, { leaseMs }).acquire(patience),
-        tryObtain: async (client, leaseMs) =>
-          (await client.lock(name, { leaseMs }).tryAcquire()) ?? 'the lock is held',
-        program: () => ({ words, variables: {} }),
-      });
-    });
+    .option('--list', 'print the locks that are held and whose names begin with NAME')
+    .action(
+      async (name: string | undefined, words: string[], flags: LockFlags, command: Command) => {
+        if ([words.length > 0, flags.holder, flags.list].filter(Boolean).length !== 1)
+          throw usageError('give either "-- COMMAND" or --holder or --list', { option: 'holder' });
+        if (flags.list) return await printLocks(command, name ?? '');
+        if (name === undefined) throw usageError('give the NAME of the lock', { option: 'NAME' });
+        if (flags.holder) {
+          const holder = await (await connect(command)).lock(name).holder();
+          const json = { token: holder?.token ?? 0, owner: holder?.nodeId ?? null };
+          return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
+        }
+        await runHolding(command, {
+          obtain: (client, leaseMs, patience) => client.lock(name, { leaseMs }).acquire(patience),
+          tryObtain: async (client, leaseMs) =>
+            (await client.lock(name, { leaseMs }).tryAcquire()) ?? 'the lock is held',
+          program: () => ({ words, variables: {} }),
+        });
+      },
+    );
 }
 
 export function addElectionCommands(program: Command): void {
@@ -118,6 +129,20 @@ export function addSequenceCommands(program: Command): void {
 
 function connect(command: Command): Promise<Client> {
   return clientOf(targetOf(command));
+}
+
+async function printLocks(command: Command, prefix: string): Promise<void> {
+  const locks = await (await connect(command)).listLocks({ prefix });
+  const rows = locks.map(({ name, nodeId, token, waiting }) => [
+    name,
+    nodeId || '-',
+    `${token}`,
+    `${waiting}`,
+  ]);
+  const heads = ['name', 'holder', 'token', 'waiting'];
+  show(command, { locks }, () =>
+    locks.length === 0 ? 'no lock is held\n' : linesText(alignedLines([heads, ...rows])),
+  );
 }
 
 function showLeader(command: Command, leader: ElectedLeader | undefined): void {

@@ -1,16 +1,20 @@
-// `kommander queue`: adds jobs, runs a program for one, and looks after those that have failed.
+// `kommander queue`: adds jobs, runs a program for one, and looks after queues and their jobs.
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { changedNumberIn } from '../../base/json-numbers.ts';
 import { usageError } from '../../base/usage-error.ts';
-import type { Queue } from '../../client/with-recipes.ts';
+import { durationText, timeText } from '../../base/wording.ts';
+import type { JobState, JobStatus, Queue, QueueStatus } from '../../client/with-recipes.ts';
 import { jsonOf } from '../../net/index.ts';
+import { jobPageLimits, jobStates } from '../../recipes/queues/control.ts';
+import { isStalled, waitMsOf } from '../../recipes/watching/troubles.ts';
 import { keyValueLimits } from '../../server/keys/store/command.ts';
 import { countIn, timeIn } from '../arguments.ts';
-import { addClusterCommand, addCommand } from '../command.ts';
+import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { endWithReader, jsonLine, print, show } from '../terminal/output.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
 import { checkExact, standardInput } from './key-arguments.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
 
@@ -24,8 +28,8 @@ interface PushFlags {
 export function addQueueCommands(program: Command): void {
   const queue = addClusterCommand(program, {
     name: 'queue',
-    summary: 'add jobs, work on them, and look after failed ones',
-    examples: { 'Count the jobs': 'kommander queue size mail' },
+    summary: 'add jobs, work on them, and look after queues',
+    examples: { 'See all queues': 'kommander queue list' },
   });
 
   addCommand(queue, {
@@ -88,9 +92,58 @@ export function addQueueCommands(program: Command): void {
     .argument('<NAME>')
     .action(printFailed);
 
-  for (const [name, method, summary] of [
-    ['retry', 'retryFailed', 'give a failed job all its attempts again'],
-    ['remove', 'removeFailed', 'remove a failed job'],
+  addViews(queue);
+  addChanges(queue);
+}
+
+function addViews(queue: Command): void {
+  addCommand(queue, {
+    name: 'list',
+    summary: 'print the queues that have jobs, or are paused',
+    examples: { 'Those of one application': 'kommander queue list shop/' },
+  })
+    .argument('[PREFIX]')
+    .action(async (prefix: string | undefined, _: object, command: Command) => {
+      const queues = await (await clientOf(targetOf(command))).listQueues({ prefix: prefix ?? '' });
+      const heads = ['name', ...jobStates, 'oldest', 'state'];
+      show(command, { queues }, () =>
+        queues.length === 0
+          ? 'no queues\n'
+          : linesText(alignedLines([heads, ...queues.map(queueCells)])),
+      );
+    });
+
+  addCommand(queue, {
+    name: 'jobs',
+    summary: 'print the first jobs of a queue',
+    examples: { 'Those that come later': 'kommander queue jobs mail --state delayed' },
+  })
+    .argument('<NAME>')
+    .addOption(choosing(new Option('--state <STATE>', 'only the jobs in this state'), jobStates))
+    .option('--limit <N>', `the jobs of each state, up to ${jobPageLimits.limitMax}`, '20')
+    .option('--offset <N>', 'leave out so many of each state', '0')
+    .action(printJobs);
+
+  addCommand(queue, {
+    name: 'find',
+    summary: 'print one job, wherever it is',
+    examples: {
+      'Job 7': 'kommander queue find mail 7',
+      'By the id of its push': 'kommander queue find mail --unique-id welcome-ada',
+    },
+  })
+    .argument('<NAME>')
+    .argument('[ID]')
+    .option('--unique-id <ID>', 'find the job that was pushed with this id')
+    .action(printJob);
+}
+
+function addChanges(queue: Command): void {
+  for (const [name, method, summary, sought] of [
+    ['retry', 'retryFailed', 'give a failed job all its attempts again', 'failed'],
+    ['remove', 'removeFailed', 'remove a failed job', 'failed'],
+    ['cancel', 'cancel', 'remove a job, unless a worker has it', 'ready, delayed or failed'],
+    ['promote', 'promote', 'make a delayed job ready now', 'delayed'],
   ] as const) {
     addCommand(queue, { name, summary, examples: { 'Job 7': `kommander queue ${name} mail 7` } })
       .argument('<NAME>')
@@ -98,10 +151,102 @@ export function addQueueCommands(program: Command): void {
       .action(async (given: string, id: string, _: object, command: Command) => {
         const number = countIn('ID', id, 0);
         const found = await (await queueOf(command, given))[method](number);
-        show(command, { found }, () => (found ? '' : `no failed job has the id ${number}\n`));
+        show(command, { found }, () => (found ? '' : `no ${sought} job has the id ${number}\n`));
         if (!found) process.exitCode = 1;
       });
   }
+
+  for (const [name, summary, unchanged] of [
+    ['pause', 'hand out no further job; taken jobs and pushes go on', 'was paused already'],
+    ['resume', 'hand out the jobs of a paused queue again', 'was not paused'],
+  ] as const) {
+    addCommand(queue, {
+      name,
+      summary,
+      examples: { 'The queue mail': `kommander queue ${name} mail` },
+    })
+      .argument('<NAME>')
+      .action(async (given: string, _: object, command: Command) => {
+        const changed = await (await queueOf(command, given))[name]();
+        show(command, { changed }, () => (changed ? '' : `the queue ${unchanged}\n`));
+      });
+  }
+
+  addCommand(queue, {
+    name: 'drain',
+    summary: 'remove all jobs that are ready or delayed, for good',
+    examples: { 'Send none of the mails': 'kommander queue drain mail' },
+  })
+    .argument('<NAME>')
+    .action(async (name: string, _: object, command: Command) => {
+      const count = await (await queueOf(command, name)).drain();
+      show(command, { count }, () => `removed ${count} ${count === 1 ? 'job' : 'jobs'}\n`);
+    });
+}
+
+function queueCells(queue: QueueStatus): string[] {
+  const nowMs = Date.now();
+  const oldest = queue.readySinceMs === undefined ? '-' : durationText(waitMsOf(queue, nowMs));
+  const state = queue.isPaused ? 'paused' : isStalled(queue, nowMs) ? 'behind' : 'open';
+  return [queue.name, ...jobStates.map((each) => `${queue[each]}`), oldest, state];
+}
+
+async function printJobs(
+  name: string,
+  flags: { readonly state?: JobState; readonly limit: string; readonly offset: string },
+  command: Command,
+): Promise<void> {
+  const page = {
+    limit: countIn('--limit', flags.limit, 1),
+    offset: countIn('--offset', flags.offset, 0),
+  };
+  const queue = await queueOf(command, name);
+  const states = flags.state === undefined ? jobStates : [flags.state];
+  const jobs = (await Promise.all(states.map((state) => queue.jobs(state, page)))).flat();
+  const rows = jobs.map((job) => [
+    `${job.id}`,
+    job.state,
+    `${job.attempt}`,
+    cut(noteOf(job)),
+    cut(JSON.stringify(job.value)),
+  ]);
+  const heads = ['id', 'state', 'attempts', 'note', 'value'];
+  show(command, { jobs }, () =>
+    jobs.length === 0 ? 'no jobs\n' : linesText(alignedLines([heads, ...rows])),
+  );
+}
+
+async function printJob(
+  name: string,
+  id: string | undefined,
+  { uniqueId }: { readonly uniqueId?: string },
+  command: Command,
+): Promise<void> {
+  const sought = id === undefined ? uniqueId : countIn('ID', id, 0);
+  if (sought === undefined || (id !== undefined && uniqueId !== undefined))
+    throw usageError('give either ID or --unique-id', { option: 'ID' });
+  const job = await (await queueOf(command, name)).find(sought);
+  if (job === undefined) process.exitCode = 1;
+  show(command, { job: job ?? null }, () => {
+    if (job === undefined) return 'the queue has no such job; one that is done is not kept\n';
+    const rows = [
+      ['id', `${job.id}`],
+      ['unique id', job.uniqueId ?? '-'],
+      ['state', job.state],
+      ['attempts', `${job.attempt}`],
+      ['note', noteOf(job)],
+    ];
+    return linesText(alignedLines([...rows, ['value', JSON.stringify(job.value)]]));
+  });
+}
+
+function noteOf({ dueMs, owner, error }: JobStatus): string {
+  if (dueMs !== undefined) return `due ${timeText(dueMs)}`;
+  return owner === undefined ? (error ?? '-') : `by ${owner}`;
+}
+
+function cut(text: string): string {
+  return text.length > 48 ? `${text.slice(0, 47).toWellFormed()}…` : text;
 }
 
 async function queueOf(command: Command, name: string): Promise<Queue<unknown>> {

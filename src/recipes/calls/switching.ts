@@ -26,8 +26,8 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
   return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, options));
 }
 
-/** A replica of 0.2.0 does not know the query. */
-function ofEarlierRelease(error: unknown): false {
+/** A replica of an earlier release does not know the query. */
+export function ofEarlierRelease(error: unknown): false {
   if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
   return false;
 }

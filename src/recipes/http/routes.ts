@@ -12,14 +12,17 @@ import { type ElectedLeader, electionOf, nextLeader } from '../locks/election.ts
 import { lockOf } from '../locks/lock.ts';
 import type { Operation } from '../operation.ts';
 import { add } from '../queues/adding.ts';
+import * as control from '../queues/control.ts';
 import * as queue from '../queues/operations.ts';
 import { queueOf } from '../queues/queue.ts';
+import type { JobState } from '../queues/types.ts';
 import { reserve, sequenceOf } from '../sequence.ts';
 import { acquireLock, takeJob } from './leases.ts';
+import { listing, showOverview } from './lists.ts';
 import { checkNumbers } from './numbers.ts';
 import type { RecipeRoute } from './request.ts';
 import { numberIn, querying, type RecipeRequest, required, write, writing } from './request.ts';
-import { listSchedules, removeSchedule, showSchedule } from './schedules.ts';
+import { removeSchedule, showSchedule } from './schedules.ts';
 
 const leaseNames = ['lease-ms', 'wait-ms'];
 
@@ -31,6 +34,9 @@ const releasing = writing(['token'], async (request) => {
 });
 
 export const recipeRoutes: RouteTable<RecipeRoute> = {
+  'GET /v1/recipes': showOverview,
+
+  'GET /v1/locks': listing('locks'),
   'POST /v1/locks/{name}/acquire': writing([...leaseNames, 'owner'], (request) =>
     acquireLock(request, 'owner'),
   ),
@@ -60,6 +66,7 @@ export const recipeRoutes: RouteTable<RecipeRoute> = {
     number: await sequenceOf(recipes, name).last(read),
   })),
 
+  'GET /v1/queues': listing('queues'),
   'POST /v1/queues/{name}/push': writing(['delay-ms', 'unique-id', 'attempts', 'backoff-ms'], push),
   'POST /v1/queues/{name}/take': writing([...leaseNames, 'owner'], takeJob),
   'POST /v1/queues/{name}/renew': renewing,
@@ -80,14 +87,29 @@ export const recipeRoutes: RouteTable<RecipeRoute> = {
     const { recipes, name, read } = request;
     return { jobs: await queueOf(recipes, name).failed({ ...read, offset, limit }) };
   }),
-  'POST /v1/queues/{name}/retry': writing(['id'], (request) =>
-    onFailed(request, queue.retryFailed),
-  ),
-  'POST /v1/queues/{name}/remove': writing(['id'], (request) =>
-    onFailed(request, queue.removeFailed),
-  ),
+  'POST /v1/queues/{name}/retry': writing(['id'], (request) => onJob(request, queue.retryFailed)),
+  'POST /v1/queues/{name}/remove': writing(['id'], (request) => onJob(request, queue.removeFailed)),
+  'GET /v1/queues/{name}/jobs': querying(['state', 'offset', 'limit'], async (request) => {
+    const offset = numberIn(request, 'offset') ?? 0;
+    const limit = numberIn(request, 'limit') ?? 100;
+    const { recipes, name, read, parameters } = request;
+    const state = required('state', parameters.state) as JobState;
+    return { jobs: await queueOf(recipes, name).jobs(state, { ...read, offset, limit }) };
+  }),
+  'GET /v1/queues/{name}/job': querying(['id', 'unique-id'], async (request) => {
+    const { recipes, name, read, parameters } = request;
+    const [id, uniqueId] = [numberIn(request, 'id'), parameters['unique-id']];
+    if (id !== undefined && uniqueId !== undefined)
+      throw invalidArgument('id', 'give "id" or "unique-id", not both');
+    return { job: await queueOf(recipes, name).find(required('id', id ?? uniqueId), read) };
+  }),
+  'POST /v1/queues/{name}/cancel': writing(['id'], (request) => onJob(request, control.cancel)),
+  'POST /v1/queues/{name}/promote': writing(['id'], (request) => onJob(request, control.promote)),
+  'POST /v1/queues/{name}/pause': pausing(true),
+  'POST /v1/queues/{name}/resume': pausing(false),
+  'POST /v1/queues/{name}/drain': writing([], drain),
 
-  'GET /v1/schedules': listSchedules,
+  'GET /v1/schedules': listing('schedules'),
   'GET /v1/schedules/{name}': querying([], showSchedule),
   'DELETE /v1/schedules/{name}': writing([], removeSchedule),
 };
@@ -107,7 +129,21 @@ async function onLease<Fields>(
   throw leaseLost(lease.token, 'it has expired or was released, or is not of this name');
 }
 
-async function onFailed(
+function pausing(isPaused: boolean): RecipeRoute {
+  return writing([], async (request) => ({
+    changed: await write(request, control.pause, { name: request.name, isPaused }, request.once),
+  }));
+}
+
+/** With an idempotency key, a repetition gets the first step's result, and so spares later jobs. */
+async function drain(request: RecipeRequest): Promise<object> {
+  const { name, once } = request;
+  const step = (fields: { throughId?: number }) =>
+    write(request, control.drain, { name, ...fields }, fields.throughId === undefined ? once : {});
+  return { count: await control.drainWhole(step) };
+}
+
+async function onJob(
   request: RecipeRequest,
   command: Operation<{ name: string; id: number }, boolean>,
 ): Promise<object> {

@@ -30,9 +30,65 @@ export function appendList(list: ItemList, other: ItemList): void {
 /** Removes the first jobs, of which there is at least one unless the list is empty. */
 export function shiftItems(list: ItemList): StoredItem[] {
   const page = list.pages.shift();
-  const items = page === undefined ? removeTail(list) : (JSON.parse(page) as StoredItem[]);
+  const items = page === undefined ? removeTail(list) : itemsIn(page);
   list.count -= items.length;
   return items;
+}
+
+/** The jobs in their order. A page is unpacked only when it is reached. */
+export function* itemsOf({ pages, tail }: ItemList): Generator<StoredItem> {
+  for (const page of pages) yield* itemsIn(page);
+  yield* tail;
+}
+
+export function findItem(list: ItemList, id: number): StoredItem | undefined {
+  const page = list.pages[pageWith(list, id)];
+  return (page === undefined ? list.tail : itemsIn(page)).find((item) => item.id === id);
+}
+
+/**
+ * Removes a job that is in the list, and keeps the order of the others.
+ * @returns how many jobs were before it; an estimate if it was in one of the later pages
+ */
+export function removeItem(list: ItemList, { id, json }: StoredItem): number {
+  const at = pageWith(list, id);
+  const page = list.pages[at];
+  const items = page === undefined ? list.tail : itemsIn(page);
+  const packedCount = list.count - list.tail.length;
+  const start =
+    page === undefined ? packedCount : Math.floor((packedCount * at) / list.pages.length);
+  const place = items.findIndex((item) => item.id === id);
+  items.splice(place, 1);
+  list.count -= 1;
+  if (page === undefined) list.tailLength -= json.length;
+  else list.pages.splice(at, 1, ...(items.length > 0 ? [JSON.stringify(items)] : []));
+  return Math.min(start + place, list.count);
+}
+
+/** Removes the jobs at the start for which `isDue` holds, at most a page of them. */
+export function shiftWhile(list: ItemList, isDue: (item: StoredItem) => boolean): StoredItem[] {
+  const isPacked = list.pages.length > 0;
+  const items = shiftItems(list);
+  const end = items.findIndex((item) => !isDue(item));
+  const rest = end === -1 ? [] : items.splice(end);
+  if (!isPacked) for (const item of rest) appendItem(list, item);
+  else if (rest.length > 0) {
+    list.pages.unshift(JSON.stringify(rest));
+    list.count += rest.length;
+  }
+  return items;
+}
+
+/**
+ * The place of the page that has a job, or -1. Searching the text is far quicker than unpacking it.
+ * A value cannot imitate the field, because its quotes are escaped.
+ */
+function pageWith({ pages }: ItemList, id: number): number {
+  return pages.length === 0 ? -1 : pages.findIndex((page) => page.includes(`"id":${id},`));
+}
+
+function itemsIn(page: string): StoredItem[] {
+  return JSON.parse(page) as StoredItem[];
 }
 
 function packTail(list: ItemList): void {

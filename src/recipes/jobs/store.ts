@@ -32,6 +32,11 @@ export function countReady({ ready, extension }: StoredQueue): number {
   return ready.size + (extension?.backlog.count ?? 0);
 }
 
+/** The ready jobs that workers can get: none while the queue is paused. */
+export function countOffered({ state, name, queue }: Omit<Place, 'log'>): number {
+  return state.pausedQueues?.has(name) ? 0 : countReady(queue);
+}
+
 /** Returns the id of the job. Must come before any other change. @throws STATE_FULL */
 export function addItem(
   { state, name, log }: Omit<Place, 'queue'>,
@@ -57,13 +62,18 @@ export function enqueue({ name, queue, log }: Place, item: StoredItem, delayMs =
     const extension = extensionOf(queue);
     const atMs = Math.ceil((log.timeMs + delayMs) / dueStepMs) * dueStepMs;
     const list = extension.delayed.get(atMs) ?? emptyList();
-    if (list.count === 0) runAt(log, { id: `queue ${item.id}`, atMs }, wake, { name, atMs });
+    if (list.count === 0) runAt(log, { id: timerIdOf(item), atMs }, wake, { name, atMs });
     extension.delayed.set(atMs, list);
     extension.delayedCount += 1;
     appendItem(list, item);
   } else if (log !== undefined && (queue.extension?.backlog.count || isLong(queue)))
     appendItem(extensionOf(queue).backlog, item);
   else queue.ready.set(queue.head + queue.ready.size, item);
+}
+
+/** The timer of a list of delayed jobs is named after the first of them. */
+export function timerIdOf({ id }: StoredItem): string {
+  return `queue ${id}`;
 }
 
 /** The command of a timer. */

@@ -17,6 +17,13 @@ export interface LockHolder {
   readonly token: number;
 }
 
+/** A lock that is held. An election is a lock too, with its value as `nodeId`. */
+export interface LockStatus extends LockHolder {
+  readonly name: string;
+  /** The nodes and clients in its line. */
+  readonly waiting: number;
+}
+
 /**
  * A lock of the whole cluster. It is not reentrant: a second call of its holder waits like any
  * other.

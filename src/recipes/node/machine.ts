@@ -1,30 +1,45 @@
-// One state machine for all recipes, so that one partition holds any number of each. Its two
-// versions share one table of operations. Version 1 writes only what earlier releases read, and a
-// partition stays in it until somebody calls an operation that needs the log's time or timers.
+// One state machine for all recipes, so that one partition holds any number of each. Its
+// versions share one table of operations. Version 1 writes only what 0.2.0 reads, and version 2,
+// which has the log's time and timers, only what 0.3.0 reads. A partition stays in a version until
+// somebody calls an operation of a later one.
 
 import {
   type CommandContext,
   type CommandEntry,
   defineMachine,
   type Machine,
+  timestampWallMs,
 } from '../../index.ts';
+import { noteReady } from '../jobs/ages.ts';
 import { separateQueuedSize } from '../jobs/store.ts';
 import { leaseOperations, release, renew } from '../leases/table.ts';
 import { lockOperations } from '../locks/lock.ts';
 import { mapOperations } from '../maps/table.ts';
-import { type Call, type Operation, runnerOf } from '../operation.ts';
+import {
+  aValue,
+  type Call,
+  type Operation,
+  operation,
+  runnerOf,
+  type Version,
+} from '../operation.ts';
+import { controlOperations } from '../queues/control.ts';
 import { finish, queueOperations } from '../queues/operations.ts';
 import { scheduleOperations } from '../schedules/table.ts';
 import { sequenceOperations } from '../sequence.ts';
 import { emptyState, type State } from '../state.ts';
+import { listOperations } from '../watching/overview.ts';
 import { enterEra } from './eras.ts';
+import { healthOf } from './health.ts';
 
 export interface Queries {
   readonly run: (state: State, call: Call) => unknown;
 }
 
 const all = [
+  controlOperations,
   leaseOperations,
+  listOperations,
   lockOperations,
   mapOperations,
   queueOperations,
@@ -34,15 +49,25 @@ const all = [
 const commands = all.flatMap((each) => each.commands);
 const freeingKinds = new Set(all.flatMap(({ freeing }) => freeing.map(({ kind }) => kind)));
 const tokenKinds = new Set([renew, release, finish].map(({ kind }) => kind));
+const commandsByKind = new Map(commands.map((each) => [each.kind, each]));
+
+/** Before the switch to version 3: the result of one of its commands, if that would change nothing. */
+export const idle: Operation<{ call: unknown }, { readonly result: unknown } | undefined> =
+  operation('queue.idle', { call: aValue }, (state, { call }) => {
+    const command = state.pausedQueues ? undefined : commandsByKind.get((call as Call)?.kind);
+    command?.check(call);
+    return command?.idle?.(state, call as never);
+  });
+
 export const runQuery: Queries['run'] = runnerOf(
-  all.flatMap(({ queries }) => queries),
-  2,
+  [idle, ...all.flatMap(({ queries }) => queries)],
+  3,
 );
 
-/** The commands that must not be written before the partition has switched to version 2. */
-export const laterKinds: ReadonlySet<string> = new Set(
-  commands.filter(({ since }) => since > 1).map(({ kind }) => kind),
-);
+/** The version that the partition must have before a command is written. */
+export function versionOf({ kind }: Call): Version {
+  return commandsByKind.get(kind)?.since ?? 1;
+}
 
 /** What clients of the server may call, by kind. They have keys in place of maps. */
 export const servedOperations: ReadonlyMap<
@@ -64,7 +89,7 @@ const shared = {
 };
 
 function applierOf(
-  version: 1 | 2,
+  version: Version,
 ): (state: State, call: Call, entry: CommandEntry, log?: CommandContext) => unknown {
   const run = runnerOf(
     commands.filter(({ since }) => since <= version),
@@ -72,8 +97,20 @@ function applierOf(
   );
   return (state, call, entry, log) => {
     enterEra(state, entry);
-    return run(state, version === 1 ? asReleased(call) : call, log);
+    const name = nameIn(state, call);
+    const result = run(state, version === 1 ? asReleased(call) : call, log);
+    const queue = state.queues.get(name);
+    if (queue !== undefined) noteReady(queue, timestampWallMs(entry.timestamp));
+    return result;
   };
+}
+
+/** The name that a command concerns, before it is checked. The end of a lease has only its token. */
+function nameIn(
+  state: State,
+  call: Call & { readonly name?: string; readonly token?: number },
+): string {
+  return call?.name ?? state.leases.get(call?.token ?? 0)?.name ?? '';
 }
 
 /** Replicas of 0.2.0 read only the token of these commands, so no other field may decide. */
@@ -81,17 +118,17 @@ function asReleased(call: Call & { readonly token?: unknown }): typeof call {
   return tokenKinds.has(call?.kind) ? { kind: call.kind, token: call.token } : call;
 }
 
-const apply = applierOf(2);
-
 /** The result of a command that would change nothing in a new partition; otherwise undefined. */
 export function idleResult(call: Call): { readonly result: unknown } | undefined {
   const state = emptyState();
   separateQueuedSize(state);
   const outline = (): string =>
-    JSON.stringify(state, (_, value: unknown) => (value instanceof Map ? value.size : value));
+    JSON.stringify(state, (_, value: unknown) =>
+      value instanceof Map || value instanceof Set ? value.size : value,
+    );
   const before = outline();
   const entry = { index: 0, timestamp: 0 };
-  const result = runnerOf(commands, 2)(state, call, {
+  const result = runnerOf(commands, 3)(state, call, {
     timeMs: 0,
     entry,
     setTimer() {},
@@ -100,14 +137,35 @@ export function idleResult(call: Call): { readonly result: unknown } | undefined
   return outline() === before ? { result } : undefined;
 }
 
+type RecipeMachine = Machine<State, Call, unknown, Queries>;
+
+function laterVersion(
+  version: Version,
+  previous: RecipeMachine,
+  migrate: (state: State) => void,
+): RecipeMachine {
+  const apply = applierOf(version);
+  return defineMachine({
+    ...shared,
+    version,
+    previous,
+    switchOnDemand: true,
+    builtIn: true,
+    migrate,
+    apply,
+    commands: { fire: (state, call: Call, log) => apply(state, call, log.entry, log) },
+    _health: healthOf,
+  }) as unknown as RecipeMachine;
+}
+
+const first: RecipeMachine = defineMachine({ ...shared, apply: applierOf(1) });
+const second = laterVersion(2, first, separateQueuedSize);
+
 /** The state machine of a partition with recipes. */
-export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachine({
-  ...shared,
-  version: 2,
-  previous: defineMachine({ ...shared, apply: applierOf(1) }),
-  switchOnDemand: true,
-  builtIn: true,
-  migrate: separateQueuedSize,
-  apply,
-  commands: { fire: (state, call: Call, log) => apply(state, call, log.entry, log) },
-}) as unknown as Machine<State, Call, unknown, Queries>;
+export const recipeMachine: Machine<State, Call, unknown, Queries> = laterVersion(
+  3,
+  second,
+  (state) => {
+    state.pausedQueues = new Set();
+  },
+);

@@ -9,9 +9,10 @@ import {
   type TypedPartition,
 } from '../../index.ts';
 import type { Context, Link, RecipeWriteOptions } from '../calls/context.ts';
-import { type Call, jsonTextOf } from '../operation.ts';
+import { ofEarlierRelease } from '../calls/switching.ts';
+import { type Call, jsonTextOf, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
-import { laterKinds, type Queries } from './machine.ts';
+import { idle, type Queries, versionOf } from './machine.ts';
 
 export interface NodeLink extends Link {
   readonly node: KommanderNode;
@@ -20,20 +21,23 @@ export interface NodeLink extends Link {
 
 export type NodeContext = Context & NodeLink;
 
-/** @param isLater whether a command of this kind waits for version 2 */
+/** @param versionMin every command waits for this version */
 export function linkOf(
   node: KommanderNode,
   partition: NodeLink['partition'],
   clock: Clock,
-  isLater: (kind: string) => boolean = (kind) => laterKinds.has(kind),
+  versionMin: Version = 1,
 ): NodeLink {
-  let isSwitched = false;
+  /** The partition is known to have this version. */
+  let reached = 1;
+  const neededBy = (call: Call): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, { ...options, retry: true });
 
-  /** A replica of an earlier release would stop at a command of version 2, or skip it. */
+  /** A replica of an earlier release would stop at a command of a later version, or skip it. */
   async function switchFirst(call: Call, options: RecipeWriteOptions = {}): Promise<unknown> {
-    const json = jsonTextOf(call);
+    const copy = JSON.parse(jsonTextOf(call)) as Call;
+    const version = neededBy(call);
     const { timeoutMs = 30_000, signal } = options;
     const beganMs = clock.monotonicMs();
     const rest = () => ({
@@ -42,9 +46,14 @@ export function linkOf(
     });
     // A read waits for a partition that does not exist yet.
     await partition.query('run', { kind: 'lock.holder', name: '-' } as Call, rest());
-    await node.requireVersion(partition.partitionId, 2, rest());
-    isSwitched = true;
-    return replicate(JSON.parse(json) as Call, { ...options, ...rest() });
+    if (version === 3) {
+      const asking = partition.query('run', { kind: idle.kind, call: copy } as Call, rest());
+      const found = await asking.catch(ofEarlierRelease);
+      if (found) return (found as { readonly result: unknown }).result;
+    }
+    await node.requireVersion(partition.partitionId, version, rest());
+    reached = Math.max(reached, version);
+    return replicate(copy, { ...options, ...rest() });
   }
 
   return {
@@ -52,8 +61,7 @@ export function linkOf(
     partition,
     clock,
     ownerId: node.nodeId,
-    write: (call, options) =>
-      (isSwitched || !isLater(call.kind) ? replicate : switchFirst)(call, options),
+    write: (call, options) => (neededBy(call) <= reached ? replicate : switchFirst)(call, options),
     query: (call, options) => partition.query('run', call, options),
     // A write may find memory later, but a replica that had no memory for its snapshot stays
     // stopped.

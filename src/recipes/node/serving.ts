@@ -16,6 +16,8 @@ import { type Running, startRunning } from './running.ts';
 export interface ServedRecipes {
   /** Begins the background work, if this is the first use on the node. */
   context(): NodeContext;
+  /** Whether the partition exists, as far as this node knows. */
+  isUsed(): boolean;
   /** Ends all waits with NODE_CLOSED. */
   close(): Promise<void>;
 }
@@ -31,7 +33,7 @@ const checkName = optionsCheck({ name: aName });
 
 /** @param node has `recipeMachine` in its option `machines` */
 export function serveRecipes(node: KommanderNode, clock: Clock): ServedRecipes {
-  const link = linkOf(node, partitionOf(node, recipeMachine, undefined), clock, () => true);
+  const link = linkOf(node, partitionOf(node, recipeMachine, undefined), clock, 2);
   let running: Running | undefined;
 
   async function query(call: Call, options?: ReadOptions): Promise<unknown> {
@@ -56,6 +58,7 @@ export function serveRecipes(node: KommanderNode, clock: Clock): ServedRecipes {
   startIfUsed();
   return {
     context: () => start().context,
+    isUsed: () => idOf(link) !== undefined,
     async close() {
       node.off('partitionsChanged', startIfUsed);
       await start().close();

@@ -6,7 +6,7 @@
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
 import {
-  countReady,
+  countOffered,
   dropItem,
   failItem,
   type Place,
@@ -98,22 +98,22 @@ function runExchange(state: State, asked: Exchange, log: Log): Grant | undefined
   if (turn > batch.turn) {
     batch.turn = turn;
     endAttempts(place, batch, asked);
-    takeItems(place, batch, asked.count);
+    takeItems(place, batch, countOffered(place) === 0 ? 0 : asked.count);
   }
   if (batch.items.size === 0) state.leases.delete(token);
   const jobs = batch.lastIds.map((id) => {
     const item = batch.items.get(id);
     return `[${id},${item?.attempt},${item?.json}]`;
   });
-  const ready = countReady(place.queue);
+  const ready = countOffered(place);
   return { token, jobToken: batch.jobToken, jobs: `[${jobs.join()}]`, ready };
 }
 
 /** Returns 0 if no job is ready. @throws STATE_FULL */
-function openLease({ state, queue }: Place, { name, nodeId, leaseMs, attempts }: Exchange): number {
-  if (countReady(queue) === 0) return 0;
+function openLease(place: Place, { name, nodeId, leaseMs, attempts }: Exchange): number {
+  if (countOffered(place) === 0) return 0;
   const batch = { items: new Map(), attempts, turn: -1, lastIds: [], jobToken: 0 };
-  return addLease(state, { name, nodeId, leaseMs, batch });
+  return addLease(place.state, { name, nodeId, leaseMs, batch });
 }
 
 function endAttempts(place: Place, { items }: StoredBatch, asked: Exchange): void {

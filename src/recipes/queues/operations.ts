@@ -1,9 +1,10 @@
-// The commands and queries of a queue, except those of `adding.ts` and `exchange.ts`.
+// The commands and queries of a queue, except those that have a file of their own beside this one.
 // Those that version 1 has must do there exactly what they did in earlier releases.
 
 import { switched } from '../calls/switching.ts';
 import { anError } from '../error-text.ts';
 import {
+  countOffered,
   countReady,
   dropItem,
   enqueue,
@@ -18,7 +19,7 @@ import type { LeaseId, LeaseRequest } from '../leases/table.ts';
 import { addLease, aLeaseId, aLeaseRequest, checkLeaseRoom, leaseOf } from '../leases/table.ts';
 import type { Log, Operation, Operations } from '../operation.ts';
 import { aName, aNumber, laterOperation, operation } from '../operation.ts';
-import type { State, StoredFailure, StoredItem } from '../state.ts';
+import type { State, StoredFailure, StoredItem, StoredQueue } from '../state.ts';
 import { add, addAll, push } from './adding.ts';
 import { exchange, usualRetries } from './exchange.ts';
 import type { QueueCounts, QueueSize } from './types.ts';
@@ -27,13 +28,13 @@ interface Named {
   readonly name: string;
 }
 
-/** A list of failed jobs ends when their values have this many characters. */
-const listLengthMax = 1_048_576;
+/** A list of jobs ends when their values have this many characters. */
+export const listLengthMax = 1_048_576;
 
 export const take: Operation<LeaseRequest, (StoredItem & { token: number }) | undefined> =
   operation('queue.take', aLeaseRequest, (state, { name, nodeId, leaseMs }) => {
     const place = placeOf(state, name);
-    if (place === undefined || countReady(place.queue) === 0) return undefined;
+    if (place === undefined || countOffered(place) === 0) return undefined;
     checkLeaseRoom(state);
     const item = takeItem(place);
     return item && { ...item, token: addLease(state, { name, nodeId, leaseMs, item }) };
@@ -67,15 +68,23 @@ export const removeFailed: Operation<Named & { id: number }, boolean> = failedOp
   dropItem,
 );
 
-export const size: Operation<Named, QueueSize> = operation('queue.size', { name: aName }, sizeNow);
+/** Workers wait for this answer, also those of releases that cannot pause a queue. */
+export const size: Operation<Named, QueueSize> = operation(
+  'queue.size',
+  { name: aName },
+  (state, { name }) => {
+    const place = placeOf(state, name);
+    return {
+      ready: place === undefined ? 0 : countOffered(place),
+      taken: place?.queue.takenCount ?? 0,
+    };
+  },
+);
 
 export const counts: Operation<Named, QueueCounts> = operation(
   'queue.counts',
   { name: aName },
-  (state, { name }) => {
-    const { delayedCount = 0, failed } = state.queues.get(name)?.extension ?? {};
-    return { ...sizeNow(state, { name }), delayed: delayedCount, failed: failed?.size ?? 0 };
-  },
+  (state, { name }) => countsOf(state.queues.get(name)),
 );
 
 export const listFailed: Operation<Named & { offset: number; limit: number }, StoredFailure[]> =
@@ -103,9 +112,13 @@ export const queueOperations: Operations = {
   own: [wake],
 };
 
-function sizeNow(state: State, { name }: Named): QueueSize {
-  const queue = state.queues.get(name);
-  return { ready: queue === undefined ? 0 : countReady(queue), taken: queue?.takenCount ?? 0 };
+export function countsOf(queue: StoredQueue | undefined): QueueCounts {
+  return {
+    ready: queue === undefined ? 0 : countReady(queue),
+    taken: queue?.takenCount ?? 0,
+    delayed: queue?.extension?.delayedCount ?? 0,
+    failed: queue?.extension?.failed.size ?? 0,
+  };
 }
 
 function tryEndAttempt(

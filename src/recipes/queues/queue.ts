@@ -4,16 +4,22 @@
 import { ask, type Context, send } from '../calls/context.ts';
 import { sendIfSwitched } from '../calls/switching.ts';
 import { waitFor } from '../calls/waiting.ts';
+import type { FoundItem } from '../jobs/finding.ts';
 import { type Holding, obtain } from '../leases/lease.ts';
 import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
 import { leaseLost } from '../leases/table.ts';
 import type { WaitOptions } from '../library.ts';
 import { errorText } from '../library.ts';
+import { anOption, optionsCheck } from '../operation.ts';
 import type { StoredItem } from '../state.ts';
+import * as control from './control.ts';
 import * as operations from './operations.ts';
 import { pushJob } from './pushing.ts';
-import type { Job, Queue } from './types.ts';
+import type { Job, JobStatus, Queue } from './types.ts';
 import { startWorker } from './worker.ts';
+
+/** An idempotency key stands for one write, and a drain may take several. */
+const checkDrain = optionsCheck({ signal: anOption, timeoutMs: anOption });
 
 /** @throws INVALID_ARGUMENT */
 export function queueOf<Value>(
@@ -76,7 +82,30 @@ export function queueOf<Value>(
       sendIfSwitched(context, operations.retryFailed, { name, id }, options),
     removeFailed: (id, options) =>
       sendIfSwitched(context, operations.removeFailed, { name, id }, options),
+    async jobs(state, { offset = 0, limit = 100, ...options } = {}) {
+      const page = await ask(context, control.listJobs, { name, state, offset, limit }, options);
+      return page.map(statusOf<Value>);
+    },
+    async find(id, options) {
+      const found = await ask(context, control.find, { name, id }, options);
+      return found && statusOf(found);
+    },
+    cancel: (id, options) => send(context, control.cancel, { name, id }, options),
+    promote: (id, options) => send(context, control.promote, { name, id }, options),
+    pause: (options) => send(context, control.pause, { name, isPaused: true }, options),
+    resume: (options) => send(context, control.pause, { name, isPaused: false }, options),
+    async drain(options) {
+      checkDrain(options);
+      return await control.drainWhole((step) =>
+        send(context, control.drain, { name, ...step }, options),
+      );
+    },
   };
+}
+
+function statusOf<Value>({ item, ...place }: FoundItem): JobStatus<Value> {
+  const { id, json, attempt, uniqueId } = item;
+  return { id, ...(uniqueId && { uniqueId }), ...place, attempt, value: JSON.parse(json) as Value };
 }
 
 function jobOf<Value>(

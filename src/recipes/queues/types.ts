@@ -64,6 +64,35 @@ export interface FailedOptions extends ReadOptions {
   readonly limit?: number;
 }
 
+export type JobState = 'ready' | 'taken' | 'delayed' | 'failed';
+
+/** A job as it is stored. Times are milliseconds since 1970. */
+export interface JobStatus<Value = unknown> {
+  readonly id: number;
+  readonly value: Value;
+  readonly uniqueId?: string;
+  readonly state: JobState;
+  /** How often it was taken. */
+  readonly attempt: number;
+  /** When a delayed job becomes ready. */
+  readonly dueMs?: number;
+  /** Who has a taken job: the id of a node, or the `owner` of a client. */
+  readonly owner?: string;
+  /** These two are those of a `FailedJob`. */
+  readonly error?: string;
+  readonly failedAtMs?: number;
+}
+
+export interface QueueStatus extends QueueCounts {
+  readonly name: string;
+  readonly isPaused: boolean;
+  /**
+   * Since when the first ready job has waited, in milliseconds since 1970. A replica that has begun
+   * with a snapshot counts from then.
+   */
+  readonly readySinceMs: number | undefined;
+}
+
 /** The job is done when the handler returns or resolves. An error fails the attempt. */
 export type JobHandler<Value> = (job: RunningJob<Value>) => unknown;
 
@@ -109,6 +138,7 @@ export interface Queue<Value> {
   take(options?: PatienceOptions): Promise<Job<Value>>;
   /** Resolves with undefined if no job is ready. @throws STATE_FULL, and as `replicate` */
   tryTake(options?: WaitOptions): Promise<Job<Value> | undefined>;
+  /** `ready` is 0 while the queue is paused, unlike that of `counts`. */
   size(options?: ReadOptions): Promise<QueueSize>;
   counts(options?: ReadOptions): Promise<QueueCounts>;
   /** The jobs that have failed for good, in the order in which they did. */
@@ -117,4 +147,27 @@ export interface Queue<Value> {
   retryFailed(id: number, options?: RecipeWriteOptions): Promise<boolean>;
   /** Resolves with whether there was such a job. */
   removeFailed(id: number, options?: RecipeWriteOptions): Promise<boolean>;
+  /** The jobs in one state; ready ones in their order. `offset` is at most 100_000. */
+  jobs(state: JobState, options?: FailedOptions): Promise<JobStatus<Value>[]>;
+  /** The job with this id, or with this text as its `uniqueId`. Undefined once it is done. */
+  find(id: number | string, options?: ReadOptions): Promise<JobStatus<Value> | undefined>;
+  /**
+   * Removes a job unless it is taken. Resolves with whether it did.
+   * @throws UPGRADE_NEEDED a member runs release 0.3.0 or an earlier one; so do the calls below
+   */
+  cancel(id: number, options?: RecipeWriteOptions): Promise<boolean>;
+  /** Makes a delayed job ready now. Resolves with whether there was such a job. */
+  promote(id: number, options?: RecipeWriteOptions): Promise<boolean>;
+  /**
+   * Hands out no job until `resume`. Taken jobs go on, and so do pushes. Resolves with false if the
+   * queue was paused already.
+   */
+  pause(options?: RecipeWriteOptions): Promise<boolean>;
+  /** Resolves with whether the queue was paused. */
+  resume(options?: RecipeWriteOptions): Promise<boolean>;
+  /**
+   * Removes the jobs that are ready or delayed, and resolves with their number. A long queue takes
+   * several writes, each with these options.
+   */
+  drain(options?: WaitOptions): Promise<number>;
 }

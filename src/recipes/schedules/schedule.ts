@@ -9,7 +9,7 @@ import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
 import type { ReadOptions } from '../library.ts';
 import { errorText } from '../library.ts';
 import { aName, aNumber, anOption, optionsCheck } from '../operation.ts';
-import type { Definition, EndedRun, ScheduleRun } from '../schedule-state.ts';
+import type { Definition, EndedRun, ScheduleRun, ScheduleView } from '../schedule-state.ts';
 import { type Caller, isOwn, type ScheduledTask, serve } from './caller.ts';
 import { dueTimesOf, type SchedulePolicy } from './plan.ts';
 import { aScheduleName, look, remove } from './table.ts';
@@ -134,14 +134,18 @@ async function statusOf(
 ): Promise<ScheduleStatus | undefined> {
   const view = await ask(context, look, { name }, options);
   if (view === undefined) return undefined;
-  const { cron, timeZone, running, throughMs } = view;
-  const lost = view.interrupted.at(-1);
   const times = caller !== undefined && isOwn(caller, view) ? caller.times : undefined;
+  return statusIn({ ...view, nextMs: view.nextMs ?? times?.after(view.throughMs) });
+}
+
+export function statusIn(view: ScheduleView): ScheduleStatus {
+  const { name, cron, timeZone, nextMs, running } = view;
+  const lost = view.interrupted.at(-1);
   return {
     name,
     cron,
     timeZone,
-    nextMs: view.nextMs ?? times?.after(throughMs),
+    nextMs,
     running,
     last: lost === undefined ? view.last : { ...lost, outcome: 'interrupted' },
   };

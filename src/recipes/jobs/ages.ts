@@ -1,0 +1,53 @@
+// Since when the first ready job of a queue has waited. Jobs have no time in the replicated state,
+// which must stay that of earlier releases, so each replica notes beside its state how long the
+// queue was at which time. After a snapshot it knows only that the jobs were there at its first look.
+
+import type { StoredQueue } from '../state.ts';
+import { countReady } from './store.ts';
+
+/** The ready jobs from the previous mark up to the position `end`, exclusive, came at `sinceMs`. */
+interface Mark {
+  end: number;
+  readonly sinceMs: number;
+}
+
+/** Beyond this number, marks are joined, which overstates an age by a fifth at most. */
+export const marksMax = 64;
+const stepMs = 1_000;
+
+const marksOf = new WeakMap<StoredQueue, Mark[]>();
+
+/** Called after every command of the queue. */
+export function noteReady(queue: StoredQueue, nowMs: number): void {
+  let marks = marksOf.get(queue);
+  while ((marks?.[0]?.end ?? Infinity) <= queue.head) marks?.shift();
+  const end = queue.head + countReady(queue);
+  const last = marks?.at(-1);
+  if (end <= (last?.end ?? queue.head)) return;
+  if (marks === undefined) {
+    marks = [];
+    marksOf.set(queue, marks);
+  }
+  if (last !== undefined && nowMs - last.sinceMs < stepMs) last.end = end;
+  else if (marks.push({ end, sinceMs: nowMs }) > marksMax) joinNearest(marks, nowMs);
+}
+
+/** The jobs behind a position have moved up. */
+export function noteRemoved(queue: StoredQueue, position: number): void {
+  for (const mark of marksOf.get(queue) ?? []) if (mark.end > position) mark.end -= 1;
+}
+
+/** Undefined if no job is ready, or this replica has not looked yet. */
+export function readySinceMs(queue: StoredQueue): number | undefined {
+  return marksOf.get(queue)?.find(({ end }) => end > queue.head)?.sinceMs;
+}
+
+/** Joins the two marks whose ages differ by the smallest share. */
+function joinNearest(marks: Mark[], nowMs: number): void {
+  const ages = marks.map(({ sinceMs }) => Math.max(1, nowMs - sinceMs));
+  const shares = ages.slice(1).map((ageMs, at) => (ages[at] ?? ageMs) / ageMs);
+  const at = shares.indexOf(Math.min(...shares));
+  const [kept, joined] = marks.slice(at, at + 2);
+  if (kept !== undefined && joined !== undefined) kept.end = joined.end;
+  marks.splice(at + 1, 1);
+}

@@ -1,0 +1,51 @@
+// Finds and lists the jobs of a queue. Jobs have no index, which every push would pay for, so a
+// search reads the whole queue.
+
+import type { JobState } from '../queues/types.ts';
+import type { StoredItem } from '../state.ts';
+import { findItem, itemsOf } from './list.ts';
+import type { Place } from './store.ts';
+
+/** A job, and where it is. */
+export interface FoundItem {
+  readonly item: StoredItem;
+  readonly state: JobState;
+  readonly dueMs?: number;
+  readonly owner?: string;
+  readonly error?: string;
+  readonly failedAtMs?: number;
+}
+
+export function findJob(place: Place, id: number): FoundItem | undefined {
+  const { ready, extension } = place.queue;
+  const failure = extension?.failed.get(id);
+  if (failure !== undefined) return { ...failure, state: 'failed' };
+  for (const found of jobsIn(place, 'taken')) if (found.item.id === id) return found;
+  for (const item of ready.values()) if (item.id === id) return { item, state: 'ready' };
+  for (const [dueMs, list] of extension?.delayed ?? []) {
+    const item = findItem(list, id);
+    if (item !== undefined) return { item, state: 'delayed', dueMs };
+  }
+  const item = extension && findItem(extension.backlog, id);
+  return item && { item, state: 'ready' };
+}
+
+export function* jobsIn(
+  { state: { leases }, name, queue }: Place,
+  state: JobState,
+): Generator<FoundItem> {
+  const { ready, extension } = queue;
+  if (state === 'ready') {
+    for (const item of ready.values()) yield { item, state };
+    for (const item of extension ? itemsOf(extension.backlog) : []) yield { item, state };
+  } else if (state === 'delayed') {
+    for (const [dueMs, list] of extension?.delayed ?? [])
+      for (const item of itemsOf(list)) yield { item, state, dueMs };
+  } else if (state === 'failed') {
+    for (const failure of extension?.failed.values() ?? []) yield { ...failure, state };
+  } else {
+    for (const { name: leased, item: only, batch, nodeId: owner } of leases.values())
+      for (const item of leased === name ? (batch?.items.values() ?? [only]) : [])
+        if (item !== undefined) yield { item, state, owner };
+  }
+}

@@ -1,0 +1,164 @@
+// The queries that show the jobs of a queue, and the commands of version 3, with which an operator
+// changes what workers get.
+
+import * as v from 'valibot';
+import { type FoundItem, findJob, jobsIn } from '../jobs/finding.ts';
+import { drainJobs, removeJob } from '../jobs/removing.ts';
+import { dropItem, enqueue, type Place, placeOf } from '../jobs/store.ts';
+import {
+  aName,
+  aNumber,
+  laterOperation,
+  type Operation,
+  type Operations,
+  operation,
+} from '../operation.ts';
+import { limits, type State, type StoredItem, stateFull } from '../state.ts';
+import { countsOf, listLengthMax } from './operations.ts';
+import type { JobState } from './types.ts';
+
+interface Named {
+  readonly name: string;
+}
+
+export const jobStates: readonly JobState[] = ['ready', 'taken', 'delayed', 'failed'];
+
+/** The jobs before a page are read too, so `offset` is limited. */
+export const jobPageLimits = { offsetMax: 100_000, limitMax: 1_000 } as const;
+
+export const listJobs: Operation<
+  Named & { state: JobState; offset: number; limit: number },
+  FoundItem[]
+> = operation(
+  'queue.jobs',
+  {
+    name: aName,
+    state: v.picklist(jobStates),
+    offset: aNumber(0, jobPageLimits.offsetMax),
+    limit: aNumber(1, jobPageLimits.limitMax),
+  },
+  (all, { name, state, offset, limit }) => {
+    const place = placeOf(all, name);
+    const page: FoundItem[] = [];
+    let [position, length] = [0, 0];
+    for (const found of place === undefined ? [] : jobsIn(place, state)) {
+      if (position++ < offset) continue;
+      length += found.item.json.length;
+      if (page.push(found) === limit || length >= listLengthMax) break;
+    }
+    return page;
+  },
+);
+
+/** A text is a `uniqueId`. */
+export const find: Operation<Named & { id: number | string }, FoundItem | undefined> = operation(
+  'queue.find',
+  { name: aName, id: v.union([aNumber(), aName]) },
+  (state, { name, id }) => {
+    const place = placeOf(state, name);
+    const number = typeof id === 'number' ? id : place?.queue.extension?.ids.get(id);
+    return place === undefined || number === undefined ? undefined : findJob(place, number);
+  },
+);
+
+export const cancel: Operation<Named & { id: number }, boolean> = jobOperation(
+  'queue.cancel',
+  ['ready', 'delayed', 'failed'],
+  dropItem,
+);
+
+export const promote: Operation<Named & { id: number }, boolean> = jobOperation(
+  'queue.promote',
+  ['delayed'],
+  enqueue,
+);
+
+/** The result is whether that has changed anything. */
+export const pause: Operation<Named & { isPaused: boolean }, boolean> = {
+  ...laterOperation('queue.pause', { name: aName, isPaused: v.boolean() }, (state, fields) => {
+    if (isSo(state, fields)) return false;
+    state.pausedQueues ??= new Set();
+    if (!fields.isPaused) return state.pausedQueues.delete(fields.name);
+    if (state.pausedQueues.size >= limits.pausedQueuesMax) throw stateFull('pausedQueuesMax');
+    state.pausedQueues.add(fields.name);
+    return true;
+  }),
+  since: 3,
+  idle: (state, fields) => (isSo(state, fields) ? { result: false } : undefined),
+};
+
+/** One step of a drain. Unless it is the last, the next one is written with its `throughId`. */
+export interface Drained {
+  readonly count: number;
+  readonly throughId: number;
+  readonly isDone: boolean;
+}
+
+const nothingDrained: Drained = { count: 0, throughId: 0, isDone: true };
+
+export const drain: Operation<Named & { throughId?: number | undefined }, Drained> = {
+  ...laterOperation(
+    'queue.drain',
+    { name: aName, throughId: v.optional(aNumber()) },
+    (state, { name, throughId = state.lastItemId }, log) => {
+      const place = placeOf(state, name);
+      return place ? { ...drainJobs({ ...place, log }, throughId), throughId } : nothingDrained;
+    },
+  ),
+  since: 3,
+  idle(state, { name }) {
+    const { ready, delayed } = countsOf(state.queues.get(name));
+    return ready + delayed === 0 ? { result: nothingDrained } : undefined;
+  },
+};
+
+/** Writes the steps of a drain, and resolves with the number of its jobs. */
+export async function drainWhole(
+  write: (fields: { throughId?: number }) => Promise<Drained>,
+): Promise<number> {
+  let step = await write({});
+  let { count } = step;
+  while (!step.isDone) {
+    step = await write({ throughId: step.throughId });
+    count += step.count;
+  }
+  return count;
+}
+
+const commands = [cancel, promote, pause, drain];
+
+/** They work while memory is full, when an operator needs them most. */
+export const controlOperations: Operations = {
+  commands,
+  freeing: commands,
+  queries: [listJobs, find],
+};
+
+function isSo(state: State, { name, isPaused }: Named & { isPaused: boolean }): boolean {
+  return (state.pausedQueues?.has(name) ?? false) === isPaused;
+}
+
+/** A command for one job. Its result is whether the job was in one of these states. */
+function jobOperation(
+  kind: string,
+  states: readonly JobState[],
+  move: (place: Place, item: StoredItem) => void,
+): Operation<Named & { id: number }, boolean> {
+  const foundIn = (place: Place | undefined, id: number): FoundItem | undefined => {
+    const found = place && findJob(place, id);
+    return found && states.includes(found.state) ? found : undefined;
+  };
+  return {
+    ...laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
+      const place = placeOf(state, name, log);
+      const found = foundIn(place, id);
+      if (place === undefined || found === undefined) return false;
+      removeJob({ ...place, log }, found);
+      move(place, found.item);
+      return true;
+    }),
+    since: 3,
+    idle: (state, { name, id }) =>
+      foundIn(placeOf(state, name), id) ? undefined : { result: false },
+  };
+}

@@ -1,0 +1,83 @@
+// What the dashboard shows of the recipes: a few of each kind, those in trouble first.
+
+import type { LockStatus } from '../locks/lock.ts';
+import { aNumber, type Operation, type Operations, operation } from '../operation.ts';
+import type { QueueStatus } from '../queues/types.ts';
+import { type ScheduleStatus, statusIn } from '../schedules/schedule.ts';
+import { viewOf } from '../schedules/steps.ts';
+import type { State } from '../state.ts';
+import {
+  aPrefix,
+  byText,
+  firstOf,
+  lockPage,
+  lockStatus,
+  queueNames,
+  queuePage,
+  queueStatus,
+} from './lists.ts';
+import { isStalled, type ScheduleState, scheduleStateOf } from './troubles.ts';
+
+export interface Overview {
+  /** The time of the node that was asked. */
+  readonly nowMs: number;
+  readonly queues: Shown<QueueStatus & { readonly isStalled: boolean }>;
+  readonly schedules: Shown<ScheduleStatus & { readonly state: ScheduleState }>;
+  readonly locks: Shown<LockStatus>;
+}
+
+interface Shown<Entry> {
+  readonly first: readonly Entry[];
+  /** Of all that have the prefix. */
+  readonly count: number;
+}
+
+/** The entries of each kind. */
+export const shownMax = 50;
+
+export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = operation(
+  'queue.overview',
+  { prefix: aPrefix, nowMs: aNumber() },
+  (state, { prefix, nowMs }) => {
+    const shown = <Entry extends { readonly name: string }>(
+      all: Entry[],
+      rank: (entry: Entry) => number,
+    ): Shown<Entry> => {
+      const own = all.filter(({ name }) => name.startsWith(prefix));
+      const compare = (one: Entry, other: Entry): number =>
+        rank(other) - rank(one) || byText(one.name, other.name);
+      return { first: firstOf(own, shownMax, compare), count: own.length };
+    };
+    const queues = Array.from(queueNames(state), (name) => {
+      const queue = queueStatus(state, name);
+      return Object.assign(queue, { isStalled: isStalled(queue, nowMs) });
+    });
+    const schedules = schedulesIn(state).map((each) => ({
+      ...each,
+      state: scheduleStateOf(each, nowMs),
+    }));
+    const locks = Array.from(state.locks.keys(), (name) => lockStatus(state, name));
+    return {
+      nowMs,
+      queues: shown(queues, (each) =>
+        each.failed > 0 || each.isStalled ? 2 : Number(each.isPaused),
+      ),
+      schedules: shown(schedules, (each) =>
+        Number(each.state === 'overdue' || each.state === 'failed'),
+      ),
+      locks: shown(locks, (each) => Number(each.waiting > 0)),
+    };
+  },
+);
+
+const queries = [queuePage, lockPage, overview];
+
+/** They go by no name, so their routes check what a caller may see. */
+export const listOperations: Operations = { commands: [], freeing: [], queries, own: queries };
+
+/** A schedule whose callers ended before they computed its first time counts as due since then. */
+export function schedulesIn(state: State): ScheduleStatus[] {
+  return Array.from(state.schedules ?? [], ([name, stored]) =>
+    statusIn(viewOf(state, name, { ...stored, nextMs: stored.nextMs ?? stored.nowMs })),
+  );
+}

@@ -1,0 +1,43 @@
+// When a queue or a schedule is in trouble. Findings, metrics, the dashboard and the command line
+// all judge by these rules; docs/reference/metrics.md#findings states the same figures.
+
+import type { QueueStatus } from '../queues/types.ts';
+import type { ScheduleStatus } from '../schedules/schedule.ts';
+
+export const troubleMarks = {
+  /** Milliseconds for which a ready job may wait. */
+  waitMs: 300_000,
+  /** Milliseconds by which a run may be late, and the same while an earlier run still goes on. */
+  lateMs: 30_000,
+  lateBehindRunMs: 3_600_000,
+  /** The share of the room for jobs that may be in use. */
+  fullness: 0.8,
+} as const;
+
+export type ScheduleState = 'overdue' | 'failed' | 'running' | 'waiting';
+
+/** For how long the first ready job has waited. */
+export function waitMsOf({ readySinceMs }: QueueStatus, nowMs: number): number {
+  return Math.max(0, nowMs - (readySinceMs ?? nowMs));
+}
+
+export function isStalled(queue: QueueStatus, nowMs: number): boolean {
+  return !queue.isPaused && waitMsOf(queue, nowMs) >= troubleMarks.waitMs;
+}
+
+/** For how long the next run could have begun. One that makes up for missed times is not late. */
+export function lateMsOf({ nextMs, last }: ScheduleStatus, nowMs: number): number {
+  return Math.max(0, nowMs - Math.max(nextMs ?? nowMs, last?.endedMs ?? 0));
+}
+
+export function scheduleStateOf(status: ScheduleStatus, nowMs: number): ScheduleState {
+  const { running, last } = status;
+  const startedMs = Math.max(0, ...running.map((run) => run.startedMs));
+  const isOverdue =
+    running.length === 0
+      ? lateMsOf(status, nowMs) >= troubleMarks.lateMs
+      : Math.min(lateMsOf(status, nowMs), nowMs - startedMs) >= troubleMarks.lateBehindRunMs;
+  if (isOverdue) return 'overdue';
+  if (last?.outcome === 'failed') return 'failed';
+  return running.length > 0 ? 'running' : 'waiting';
+}
