@@ -1,7 +1,7 @@
 // The public types of `kommander/client`. Their manual is docs/reference/client.md.
 
-import type { ScheduleStatus } from '../recipes/schedules/schedule.ts';
 import type { SharedRecipes } from '../recipes/shared.ts';
+import type { ListMethods } from '../recipes/watching/lists.ts';
 import type { AnyService, RemoteService } from './services/api.ts';
 import type { RemoteSubscriptions } from './services/stream-api.ts';
 
@@ -267,7 +267,7 @@ export interface ServerStatus {
 }
 
 /** Every call tries the servers until its time-out, and fails with a `KommanderError`. */
-export interface Client extends SharedRecipes, RemoteSubscriptions {
+export interface Client extends SharedRecipes, ListMethods, RemoteSubscriptions {
   /**
    * The [public commands and queries](docs/build/client.md) of a service, as methods. Nothing is
    * sent before a call, so a wrong name fails only then, with ROUTE_NOT_FOUND.
@@ -275,8 +275,6 @@ export interface Client extends SharedRecipes, RemoteSubscriptions {
    * @param name in the option `machines` of the nodes
    */
   service<Service extends AnyService>(name: string): RemoteService<Service>;
-  /** Sorted by name. The token must be allowed to read all names that begin with `prefix`. */
-  listSchedules(options?: CallOptions & { readonly prefix?: string }): Promise<ScheduleStatus[]>;
   /** @returns undefined if there is no such key */
   get(key: string, options?: GetOptions): Promise<Found | undefined>;
   /**

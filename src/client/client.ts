@@ -4,6 +4,7 @@
 import { isKommanderError } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
 import type { SharedRecipes } from '../recipes/shared.ts';
+import type { ListMethods } from '../recipes/watching/lists.ts';
 import type { Client, ClientOptions, ListOptions } from './api.ts';
 import { newAdmission } from './core/admission.ts';
 import { checkedUrls, checkedValue, checkOptions, clientOptionTable } from './core/arguments.ts';
@@ -18,7 +19,7 @@ import { importLines, writeOnce } from './keys/writing.ts';
 
 export type KeyClient = Omit<
   Client,
-  keyof SharedRecipes | 'listSchedules' | 'service' | 'subscribe'
+  keyof SharedRecipes | keyof ListMethods | 'service' | 'subscribe'
 >;
 
 /** The methods for keys, and what the recipes share with them. @throws INVALID_OPTION */
