@@ -134,7 +134,7 @@ function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateRes
 function typedField(nodeId: string): TemplateResult {
   return html`<label>
     <span>Type <code>${nodeId}</code> to confirm</span>
-    <input required pattern=${nodeId.replaceAll('.', '\\.')} title="The id of the node"
+    <input required pattern=${nodeId.replaceAll('.', '\\.')} title="The text above"
       autocomplete="off" autocapitalize="off" />
   </label>`;
 }

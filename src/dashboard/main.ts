@@ -6,11 +6,13 @@ import { guard } from 'lit-html/directives/guard.js';
 import type { ClusterOverview } from '../index.ts';
 import { actionDialog } from './action-dialog.ts';
 import { eventsView } from './event-list.ts';
+import { jobDialog } from './job-panel.ts';
 import { nodesView } from './nodes.ts';
 import { partitionsView } from './partitions.ts';
 import { icon, notice } from './parts.ts';
 import { plotsView } from './plots.ts';
 import { refresh, signOut, startPolling } from './polling.ts';
+import { recipesView } from './recipes.ts';
 import { tokenKey } from './requests.ts';
 import { servicesView } from './services.ts';
 import { state } from './state.ts';
@@ -42,7 +44,7 @@ function draw(): void {
     </div>
     ${state.cluster && clusterView(state.cluster)}`;
   render(
-    html`${topBar()}<main>${state.signIn ? signInForm() : overview}</main>${whyDialog()}${actionDialog()}`,
+    html`${topBar()}<main>${state.signIn ? signInForm() : overview}</main>${whyDialog()}${jobDialog()}${actionDialog()}`,
     document.body,
   );
   for (const dialog of document.querySelectorAll('dialog')) {
@@ -59,7 +61,7 @@ function clusterView(cluster: ClusterOverview): TemplateResult {
   const title = findings.every(({ severity }) => severity === 'info') ? 'Notes' : 'Why?';
   return html`<div class="sections ${state.staleReason ? 'stale' : ''}">
     ${findings.length > 0 ? html`<section><header><h2>${state.staleReason ? 'Last known findings' : title}</h2></header>${findingsView(findings)}</section>` : nothing}
-    ${partitions.length > 0 ? [nodesView(cluster), guard([cluster], () => servicesView(cluster)), plots, partitionsView(cluster)] : nothing}
+    ${partitions.length > 0 ? [nodesView(cluster), guard([cluster], () => servicesView(cluster)), plots, recipesView(), partitionsView(cluster)] : nothing}
     ${state.events.length > 0 ? eventsView() : nothing}
   </div>`;
 }

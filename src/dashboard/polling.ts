@@ -5,6 +5,7 @@ import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
 import { withReports } from './calls.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
+import { refreshRecipes } from './recipe-polling.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
 import { type State, state, update } from './state.ts';
 
@@ -75,6 +76,7 @@ export async function refresh(): Promise<void> {
       staleReason: undefined,
       signIn: undefined,
     });
+    void refreshRecipes();
     if (state.why) await explain(state.why.query);
   } catch (error) {
     if (!replaced.aborted) noteFailure(error);
@@ -111,6 +113,7 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
     reports: [],
     events: [],
     scrollPx: 0,
+    recipes: undefined,
     why: undefined,
     task: undefined,
   });

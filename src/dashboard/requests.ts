@@ -4,9 +4,11 @@
 /** The node has answered with an error. */
 export class Refusal extends Error {
   readonly reason: unknown;
+  readonly code: unknown;
 
-  constructor(message: string, reason: unknown) {
+  constructor(message: string, reason: unknown, code?: unknown) {
     super(message);
+    this.code = code;
     this.reason = reason;
   }
 }
@@ -30,8 +32,16 @@ export async function send(path: string, { body, signal }: Call): Promise<Respon
   if (response.ok) return response;
   if (response.headers.get('content-type') !== 'application/json')
     throw new Error(`a proxy answered with status ${response.status}`);
-  const error = (await response.json()) as { message?: string; details?: { reason?: unknown } };
-  throw new Refusal(error.message ?? `status ${response.status}`, error.details?.reason);
+  const error = (await response.json()) as {
+    code?: string;
+    message?: string;
+    details?: { reason?: unknown };
+  };
+  throw new Refusal(
+    error.message ?? `status ${response.status}`,
+    error.details?.reason,
+    error.code,
+  );
 }
 
 /** The JSON of an answer. What was undefined on the node, and sent as null, is undefined again. */

@@ -5,6 +5,7 @@ import type { Explanation, NodeReport } from '../index.ts';
 import type { Action, Plan } from './actions.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';
+import type { RecipesState } from './recipe-state.ts';
 import type { Contact } from './verdict.ts';
 
 export interface State extends Contact {
@@ -23,6 +24,7 @@ export interface State extends Contact {
   scrollPx: number;
   /** The partition that the keyboard is on. */
   cursorId?: number | undefined;
+  recipes?: RecipesState | undefined;
   why?: Why | undefined;
   task?: Task | undefined;
 }
