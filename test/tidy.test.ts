@@ -128,11 +128,14 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'ports/clock',
     'time/timestamp',
     'base/json-flaws',
+    'base/shown-json',
+    'base/wording',
+    'typed/health',
     'http/option',
     'recipes/http/group',
   ],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
-  dashboard: ['index', 'http'],
+  dashboard: ['index', 'http', 'recipes'],
   // As the server, whose options it reads.
   cli: [...forPrograms, 'server'],
   // `main.ts` stays where releases have had it.

@@ -7,6 +7,7 @@ import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
+import { demandTopic } from '../../src/node/replica/agenda/demands.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/comparison/comparing.ts';
 import { outcomesTopic } from '../../src/node/replica/comparison/exchanging.ts';
@@ -17,6 +18,7 @@ import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/measuring.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
+import { healthCodec } from '../../src/node/services/diagnosis/health-rules.ts';
 import { stateTopic } from '../../src/node/services/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/services/diagnosis/topics.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
@@ -178,6 +180,10 @@ export const mapDecoders: readonly Decoder[] = [
       clockJump: { byMs: 5_000, isForward: true, agoMs: 6 },
       zone: 'z',
     },
+  ]),
+  described('version-demand', demandTopic.request, [{ partitionId: 2, version: 3 }]),
+  described('health', healthCodec, [
+    { findings: [{ cause: 'c', severity: 'info', summary: 's', evidence: ['e'], nextStep: 'n' }] },
   ]),
   described('comparison', compareTopic.response, [
     { ...sampleVerdict, outcome: 'different', skipped: [{ nodeId: 'd', reason: 'r' }] },
