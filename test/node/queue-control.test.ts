@@ -167,6 +167,8 @@ test('ten thousand queues have few series and findings, are listed in pages, and
     ],
   );
   assert.doesNotMatch(JSON.stringify(findings), /secret/);
+  assert.equal(healthOf(state, startMs + 4_999)?.findings, findings);
+  assert.notEqual(healthOf(state, startMs + 5_000)?.findings, findings);
   const { queues } = ask<Overview>('queue.overview', { prefix: '', nowMs: startMs });
   assert.deepEqual(
     [queues.first[0]?.name, queues.first.length, queues.count],
@@ -180,8 +182,8 @@ test('ten thousand queues have few series and findings, are listed in pages, and
   assert.deepEqual([entries.map(({ name }) => name), next], [['p9900', 'p9901'], 'p9901']);
   state.pausedQueues?.clear();
   write('queue.remove', { id: 1 });
-  assert.notEqual(healthOf(state, startMs + 1), undefined);
-  assert.equal(healthOf(state, startMs + seriesLimits.keptMs), undefined);
+  assert.notEqual(healthOf(state, startMs + 5_001), undefined);
+  assert.equal(healthOf(state, startMs + 5_000 + seriesLimits.keptMs), undefined);
 });
 
 test('waiting jobs, full queues, and overdue or failed schedules are findings', () => {

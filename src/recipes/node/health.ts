@@ -29,8 +29,23 @@ export const seriesLimits = { queuesMax: 100, keptMs: 3_600_000 } as const;
 /** When each queue with its own series was last seen. */
 const labelledOf = new WeakMap<State, Map<string, number>>();
 
+/** Beyond this many queues an answer is kept, so that their number does not add to the load. */
+const freshQueuesMax = 1_000;
+const keptMsPerQueue = 0.5;
+
+const lastOf = new WeakMap<State, { readonly health: Health | undefined; readonly atMs: number }>();
+
 /** Undefined while there is nothing to watch. */
 export function healthOf(state: State, nowMs: number): Health | undefined {
+  const count = Math.max(state.queues.size, state.pausedQueues?.size ?? 0);
+  const last = count > freshQueuesMax ? lastOf.get(state) : undefined;
+  if (last?.health && Math.abs(nowMs - last.atMs) < count * keptMsPerQueue) return last.health;
+  const health = measured(state, nowMs);
+  lastOf.set(state, { health, atMs: nowMs });
+  return health;
+}
+
+function measured(state: State, nowMs: number): Health | undefined {
   for (const queue of state.queues.values()) noteReady(queue, nowMs);
   const queues = Array.from(queueNames(state), (name) => queueStatus(state, name));
   const schedules = schedulesIn(state);

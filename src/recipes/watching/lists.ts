@@ -125,7 +125,9 @@ export function* queueNames({ queues, pausedQueues }: State): Generator<string> 
 export function queueStatus(state: State, name: string): QueueStatus {
   const queue = state.queues.get(name);
   const isPaused = state.pausedQueues?.has(name) ?? false;
-  return { name, ...countsOf(queue), isPaused, readySinceMs: queue && readySinceMs(queue) };
+  const { ready, taken, delayed, failed } = countsOf(queue);
+  const sinceMs = queue && readySinceMs(queue);
+  return { name, ready, taken, delayed, failed, isPaused, readySinceMs: sinceMs };
 }
 
 export function lockStatus({ locks, leases }: State, name: string): LockStatus {
