@@ -8,7 +8,7 @@ export interface Health {
   readonly gauges?: readonly Gauge[] | undefined;
 }
 
-/** A `Finding`, to which the node adds the partition. It leaves out a cause that it does not know. */
+/** A `Finding`, to which the node adds the partition. It leaves out an unknown cause. */
 export interface MachineFinding {
   readonly cause: string;
   readonly severity: 'critical' | 'warning' | 'info';

@@ -2,7 +2,6 @@
 
 import type { Command } from 'commander';
 import type { Client, ScheduleStatus } from '../../client/with-recipes.ts';
-import { scheduleStateOf } from '../../recipes/watching/troubles.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
@@ -59,27 +58,18 @@ function connect(command: Command): Promise<Client> {
   return clientOf(targetOf(command));
 }
 
-const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running', 'state'];
+const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running'];
 
-function cellsOf(status: ScheduleStatus): string[] {
-  const { name, cron, timeZone, last, nextMs, running } = status;
+function cellsOf({ name, cron, timeZone, last, nextMs, running }: ScheduleStatus): string[] {
   const lastRun = last === undefined ? '-' : `${timeOf(last.startedMs)} ${last.outcome}`;
   const nextRun = nextMs === undefined ? '-' : timeOf(nextMs);
-  return [
-    name,
-    cron,
-    timeZone,
-    lastRun,
-    nextRun,
-    `${running.length}`,
-    scheduleStateOf(status, Date.now()),
-  ];
+  return [name, cron, timeZone, lastRun, nextRun, `${running.length}`];
 }
 
 function detailsOf(status: ScheduleStatus): string {
   const rows = cellsOf(status).map((cell, at) => [heads[at] ?? '', cell]);
   for (const { startedMs, nodeId, attempt } of status.running)
-    rows.push(['run', `since ${timeOf(startedMs)} on ${nodeId}, attempt ${attempt}`]);
+    rows.push(['', `since ${timeOf(startedMs)} on ${nodeId}, attempt ${attempt}`]);
   if (status.last?.error !== undefined) rows.push(['last error', status.last.error]);
   return textOf(rows);
 }
