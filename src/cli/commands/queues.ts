@@ -9,6 +9,7 @@ import { jsonOf } from '../../net/index.ts';
 import { jobPageLimits, jobStates } from '../../recipes/queues/control.ts';
 import { isStalled, waitMsOf } from '../../recipes/watching/troubles.ts';
 import { keyValueLimits } from '../../server/keys/store/command.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { countIn, timeIn } from '../arguments.ts';
 import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
@@ -185,7 +186,7 @@ function addChanges(queue: Command): void {
 }
 
 function queueCells(queue: QueueStatus): string[] {
-  const nowMs = Date.now();
+  const nowMs = systemClock.wallMs();
   const oldest = queue.readySinceMs === undefined ? '-' : durationText(waitMsOf(queue, nowMs));
   const state = queue.isPaused ? 'paused' : isStalled(queue, nowMs) ? 'behind' : 'open';
   return [queue.name, ...jobStates.map((each) => `${queue[each]}`), oldest, state];

@@ -2,6 +2,8 @@
 
 import type { Command } from 'commander';
 import type { Client, ScheduleStatus } from '../../client/with-recipes.ts';
+import { scheduleStateOf } from '../../recipes/watching/troubles.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
@@ -60,9 +62,11 @@ function connect(command: Command): Promise<Client> {
 
 const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running'];
 
-function cellsOf({ name, cron, timeZone, last, nextMs, running }: ScheduleStatus): string[] {
+function cellsOf(status: ScheduleStatus): string[] {
+  const { name, cron, timeZone, last, nextMs, running } = status;
+  const remark = scheduleStateOf(status, systemClock.wallMs()) === 'overdue' ? ' overdue' : '';
   const lastRun = last === undefined ? '-' : `${timeOf(last.startedMs)} ${last.outcome}`;
-  const nextRun = nextMs === undefined ? '-' : timeOf(nextMs);
+  const nextRun = nextMs === undefined ? '-' : timeOf(nextMs) + remark;
   return [name, cron, timeZone, lastRun, nextRun, `${running.length}`];
 }
 

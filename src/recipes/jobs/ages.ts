@@ -1,6 +1,6 @@
 // Since when the first ready job of a queue has waited. Jobs have no time in the replicated state,
 // which must stay that of earlier releases, so each replica notes beside its state how long the
-// queue was at which time. After a snapshot it knows only that the jobs were there at its first look.
+// queue was at which time. After a snapshot it counts from its first look.
 
 import type { StoredQueue } from '../state.ts';
 import { countReady } from './store.ts';

@@ -51,7 +51,7 @@ const freeingKinds = new Set(all.flatMap(({ freeing }) => freeing.map(({ kind })
 const tokenKinds = new Set([renew, release, finish].map(({ kind }) => kind));
 const commandsByKind = new Map(commands.map((each) => [each.kind, each]));
 
-/** Before the switch to version 3: the result of one of its commands, if that would change nothing. */
+/** Before the switch to version 3: the result of a command of it that would change nothing. */
 export const idle: Operation<{ call: unknown }, { readonly result: unknown } | undefined> =
   operation('queue.idle', { call: aValue }, (state, { call }) => {
     const command = state.pausedQueues ? undefined : commandsByKind.get((call as Call)?.kind);
@@ -105,7 +105,7 @@ function applierOf(
   };
 }
 
-/** The name that a command concerns, before it is checked. The end of a lease has only its token. */
+/** The name that an unchecked command concerns. The end of a lease has only its token. */
 function nameIn(
   state: State,
   call: Call & { readonly name?: string; readonly token?: number },

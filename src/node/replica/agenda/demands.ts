@@ -1,6 +1,6 @@
-// A partition usually switches to the newest version that all can run. A later version of a built-in
-// machine ends the way back to an earlier release, so it comes only when a caller needs that very
-// version. The question of a survey cannot say which one that is: earlier releases read it too.
+// A partition usually switches to the newest version that all can run. A later version of a
+// built-in machine ends the way back to an earlier release, so it comes only when a caller needs
+// that very version. A survey cannot say which one that is: earlier releases read its question too.
 
 import { nothing, record, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
