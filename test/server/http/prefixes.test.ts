@@ -16,6 +16,9 @@ import { freePorts } from '../../support/ports.ts';
 import { eventually, isReady, serveOptions } from '../support.ts';
 
 /** The path and the body of a request that touches `key`. */
+/** These have names and counts, which read-only tokens may see too. */
+const lists = ['queues', 'locks', 'schedules', 'recipes'];
+
 type Sample = (key: string) => readonly [path: string, body?: unknown];
 
 /**
@@ -70,7 +73,12 @@ const samples: Readonly<Record<string, { read?: Sample[]; write?: Sample[] }>> =
       return [route, { [method === 'GET' ? 'read' : 'write']: [sample] }];
     }),
   ),
-  'GET /v1/schedules': { read: [(key) => [`/v1/schedules?prefix=${key}`]] },
+  ...Object.fromEntries(
+    lists.map((list) => [
+      `GET /v1/${list}`,
+      { read: [(key: string) => [`/v1/${list}?prefix=${key}`] as const] },
+    ]),
+  ),
   'GET /v1/watch': { read: [(key) => [`/v1/watch?prefix=${key}`]] },
   'POST /v1/watch': { read: [(key) => [`/v1/watch?prefix=${key}`]] },
   // These name no keys: the id of a lease is its secret.
@@ -83,7 +91,7 @@ const samples: Readonly<Record<string, { read?: Sample[]; write?: Sample[] }>> =
 /** The routes without keys and values that other tokens than full ones may use. */
 const forEveryToken = ['GET /v1/status', 'GET /v1/access'];
 const forMonitors = [
-  ...['balance', 'cluster', 'explain', 'members', 'partitions', 'upgrade'].map(
+  ...['balance', 'cluster', 'explain', 'members', 'partitions', 'upgrade', ...lists].map(
     (name) => `GET /v1/${name}`,
   ),
   'GET /metrics',
