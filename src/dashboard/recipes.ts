@@ -111,7 +111,7 @@ function listView(kind: string, count: number, rows: readonly Row[]): TemplateRe
       <td><footer>${buttons}</footer></td>
     </tr>`,
   );
-  return html`<div class="card list">
+  return html`<div class="card recipe-list">
     <table aria-label="${kind}s">
       <thead><tr><th>${kind}</th><th>${first.condition && 'State'}</th>${Object.keys(first.cells).map((title) => html`<th>${title}</th>`)}<td></td></tr></thead>
       <tbody data-kind="${kind}s">${views}</tbody>
