@@ -15,10 +15,10 @@ import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
 import { eventually, isReady, serveOptions } from '../support.ts';
 
-/** The path and the body of a request that touches `key`. */
 /** These have names and counts, which read-only tokens may see too. */
 const lists = ['queues', 'locks', 'schedules', 'recipes'];
 
+/** The path and the body of a request that touches `key`. */
 type Sample = (key: string) => readonly [path: string, body?: unknown];
 
 /**
