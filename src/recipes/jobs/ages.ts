@@ -12,7 +12,7 @@ interface Mark {
 }
 
 /** Beyond this number, marks are joined, which overstates an age by a fifth at most. */
-export const marksMax = 64;
+const marksMax = 64;
 const stepMs = 1_000;
 
 const marksOf = new WeakMap<StoredQueue, Mark[]>();
