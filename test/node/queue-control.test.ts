@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import type { KommanderNode } from '../../src/index.ts';
-import { readySinceMs } from '../../src/recipes/jobs/ages.ts';
+import { waitingSinceMs } from '../../src/recipes/jobs/ages.ts';
 import type { FoundItem } from '../../src/recipes/jobs/finding.ts';
 import { drainLimits } from '../../src/recipes/jobs/removing.ts';
 import { healthOf, seriesLimits } from '../../src/recipes/node/health.ts';
@@ -119,7 +119,7 @@ test('a drain takes bounded steps, and spares taken, failed and later jobs', () 
 test('the age of a queue is that of its first ready job, or a little more in a long one', () => {
   const { state, write, push, take, moveTo } = machine();
   const sinceSeconds = () =>
-    ((readySinceMs(must(state.queues.get('q'), 'it has jobs')) ?? Number.NaN) - startMs) / 1_000;
+    ((waitingSinceMs(must(state.queues.get('q'), 'it has jobs')) ?? Number.NaN) - startMs) / 1_000;
   for (const second of [0, 10, 20, 30]) {
     moveTo(startMs + second * 1_000);
     push();

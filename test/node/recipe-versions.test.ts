@@ -126,7 +126,7 @@ recipeTest(
 );
 
 test('version 1 ignores the fields of a command that 0.2.0 ignores', () => {
-  const { definition } = versionsIn(recipeMachine.definition as AnyDefinition).oldest;
+  const { definition } = versionsIn(recipeMachine.definition as object as AnyDefinition).oldest;
   const { apply } = definition as { apply: (...given: unknown[]) => unknown };
   const state = emptyState();
   const run = (kind: string, fields: object) => apply(state, { kind, ...fields }, { index: 1 });
@@ -151,7 +151,7 @@ test('the last version stops at a command of a later release, whatever its recip
 });
 
 test('version 2 stops at the commands of version 3, as 0.3.0 does', () => {
-  const { all } = versionsIn(recipeMachine.definition as AnyDefinition);
+  const { all } = versionsIn(recipeMachine.definition as object as AnyDefinition);
   const entry = { partitionId: 1, index: 1, term: 1, timestamp: 0 };
   for (const kind of ['queue.cancel', 'queue.promote', 'queue.pause', 'queue.drain'])
     assert.throws(() => all[1]?.definition.apply?.(emptyState(), { kind }, entry), {

@@ -38,7 +38,7 @@ export function noteRemoved(queue: StoredQueue, position: number): void {
 }
 
 /** Undefined if no job is ready, or this replica has not looked yet. */
-export function readySinceMs(queue: StoredQueue): number | undefined {
+export function waitingSinceMs(queue: StoredQueue): number | undefined {
   return marksOf.get(queue)?.find(({ end }) => end > queue.head)?.sinceMs;
 }
 

@@ -2,7 +2,7 @@
 
 import * as v from 'valibot';
 import { ask, type Context } from '../calls/context.ts';
-import { readySinceMs } from '../jobs/ages.ts';
+import { waitingSinceMs } from '../jobs/ages.ts';
 import type { ReadOptions } from '../library.ts';
 import type { LockStatus } from '../locks/lock.ts';
 import { aNumber, type Operation, operation } from '../operation.ts';
@@ -126,7 +126,7 @@ export function queueStatus(state: State, name: string): QueueStatus {
   const queue = state.queues.get(name);
   const isPaused = state.pausedQueues?.has(name) ?? false;
   const { ready, taken, delayed, failed } = countsOf(queue);
-  const sinceMs = queue && readySinceMs(queue);
+  const sinceMs = queue && waitingSinceMs(queue);
   return { name, ready, taken, delayed, failed, isPaused, readySinceMs: sinceMs };
 }
 
