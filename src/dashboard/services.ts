@@ -40,7 +40,7 @@ function card(service: ServiceOverview, calls: readonly CallRow[]): TemplateResu
       </dl>
     </header>
     ${unreportedCount > 0 ? notice('warning', gap) : nothing}
-    ${calls.length > 0 ? callsView(calls) : html`<p class="muted">No calls yet.</p>`}
+    ${calls.length > 0 ? callsView(calls) : nothing}
     ${consumers.length > 0 ? consumersView(consumers) : nothing}
   </article>`;
 }

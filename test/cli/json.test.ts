@@ -88,7 +88,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'schedule show s': { schedule: null },
   'schedule remove s': { found: false },
   'call shop book': 'INVALID_ARGUMENT',
-  'state shop': 'INVALID_ARGUMENT',
+  'inspect shop': 'INVALID_ARGUMENT',
   'sql shop': 'INVALID_ARGUMENT',
   'completion fish': { shell: 'fish' },
 };

@@ -1,4 +1,4 @@
-// `kommander sql`, `call` and `state` against real nodes. The tests share one cluster, in which the
+// `kommander sql`, `call` and `inspect` against real nodes. The tests share one cluster, in which the
 // node that is asked has no replica of one partition.
 // Slow: the nodes use disks and sockets, and statements run in processes.
 
@@ -225,12 +225,12 @@ test('a read reaches nothing but the tables, and needs a token with full access'
   }))
     await refused(pattern, 'sql', 'shop', sql);
   await refused(/no service "shp"; it has shop, carts/, 'sql', 'shp', 'select 1');
-  await refused(/use kommander state/, 'sql', 'carts', 'select 1');
+  await refused(/use kommander inspect/, 'sql', 'carts', 'select 1');
   for (const words of [
     ['sql', 'shop', 'select 1'],
     write('delete from shows', 8),
     ['call', 'carts', 'count', 'x'],
-    ['state', 'carts'],
+    ['inspect', 'carts'],
   ])
     assert.match(
       (await run(words, cluster.url('a'), portTokens.readOnly)).stderr,
@@ -431,7 +431,7 @@ test('a plan has no effect once its rows or its range have changed', async () =>
   assert.notEqual(await node().service(shop).free(id), 0);
 });
 
-test('call names what there is, and state prints the entries of a key', async () => {
+test('call names what there is, and inspect prints the entries of a key', async () => {
   await refused(
     /no "ad"; the commands of "carts" are add, pay, fill, and its queries count/,
     'call',
@@ -449,15 +449,15 @@ test('call names what there is, and state prints the entries of a key', async ()
   );
   for (const _ of [1, 2])
     assert.equal(await printed('call', 'carts', 'add', 'k', '--idempotency-key=k'), '"1"\n');
-  assert.equal(await printed('state', 'carts', 'k'), '{\n  "counts": "1"\n}\n');
+  assert.equal(await printed('inspect', 'carts', 'k'), '{\n  "counts": "1"\n}\n');
   assert.match(
-    await printed('state', 'carts', '--output=json'),
+    await printed('inspect', 'carts', '--output=json'),
     /^\{"result":\{"counts":\[.*\["k","1"\]/,
   );
-  await refused(/nothing under "none" \(KEY_NOT_FOUND\)/, 'state', 'carts', 'none');
-  await refused(/use kommander sql/, 'state', 'shop', 'a');
+  await refused(/nothing under "none" \(KEY_NOT_FOUND\)/, 'inspect', 'carts', 'none');
+  await refused(/use kommander sql/, 'inspect', 'shop', 'a');
   await printed('call', 'carts', 'fill', 'full');
-  await refused(/more than 100000 values/, 'state', 'carts', 'full');
+  await refused(/more than 100000 values/, 'inspect', 'carts', 'full');
 });
 
 test('rows are not changed while a node keeps the way back to an earlier release', async () => {

@@ -37,7 +37,7 @@ test('each service has a card, in which names stay text', {
   await page.getByLabel('Token').fill(portTokens.readOnly);
   await page.keyboard.press('Enter');
   const card = (name: string) => page.getByRole('article', { name: `Service ${name}` });
-  await shows(card('carts'), 'No calls yet.');
+  await shows(card('carts'), 'addItem');
 
   const [cart, show] = [node.service(carts), node.service(theatre)];
   const events = node.subscribe(carts, { consumer: 'mailer' });
@@ -69,6 +69,8 @@ test('each service has a card, in which names stay text', {
       });
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), width);
   }
+  if (pictureDirectory !== undefined)
+    await card('carts').screenshot({ path: path.join(pictureDirectory, 'service-card-400.png') });
   await page.getByLabel('Filter').fill('hamlet');
   await press(page, 'Find the partition of the key “hamlet” of theatre');
   await shows(page.getByRole('dialog'), 'This partition owns the key “hamlet”.');

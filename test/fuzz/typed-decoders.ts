@@ -106,7 +106,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'operator-sql',
-    covers: [],
+    covers: ['sqlite/operators/statements.ts#readingIn'],
     form: 'bytes',
     throws: ['REQUEST_REFUSED'],
     samples: [

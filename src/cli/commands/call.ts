@@ -1,4 +1,4 @@
-// `kommander call` and `kommander state`.
+// `kommander call` and `kommander inspect`.
 
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
@@ -50,11 +50,11 @@ export function addCallCommands(program: Command): void {
   });
 
   const state = addClusterCommand(program, {
-    name: 'state',
+    name: 'inspect',
     summary: 'print what a service has in memory under a key',
     description:
       'Prints the entries with this key in the Maps and objects of a state in memory, as JSON. Without a key, prints a small state of one partition whole.',
-    examples: { 'Look at one cart': 'kommander state carts alice' },
+    examples: { 'Look at one cart': 'kommander inspect carts alice' },
   })
     .argument('<SERVICE>', 'its name in the option machines')
     .argument('[KEY]');

@@ -140,7 +140,7 @@ async function withStatement(
   if (load === undefined)
     throw invalidArgument(
       'service',
-      `"${asked.service}" keeps its state in memory, and has no tables; use kommander state`,
+      `"${asked.service}" keeps its state in memory, and has no tables; use kommander inspect`,
     );
   const runningCount = runningCounts.get(served) ?? 0;
   if (runningCount >= statementsMax)
