@@ -99,13 +99,13 @@ function checkApplier({ turns, node }: Replicas, partition: Partition): void {
     );
 }
 
-function checkStorage({ writer, ranges, node }: Replicas, partition: Partition): void {
+function checkStorage({ writer, ranges, node, skips }: Replicas, partition: Partition): void {
   const { requests, lazyHardState, durableBase } = partition.storage;
   const requestCount = writer.batch.length + writer.queue.length;
   assert(requests <= requestCount, 'Invariant: the writer has every request that is not durable');
   if (lazyHardState !== undefined)
     assert(writer.lazy.has(partition), 'Invariant: the writer knows every commit index that waits');
-  if (isBorrowed(durableBase) && node.state === 'running')
+  if (isBorrowed(durableBase) && node.state === 'running' && !skips.givenUpIds.has(partition.id))
     assert(ranges.splitSources.has(partition), 'Invariant: a borrowed base has a source');
 }
 

@@ -5,8 +5,13 @@ import { must } from '../../../base/assert.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { originalEntry } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
-import { noteRange } from '../state/ranges.ts';
+import { firstRangeState, noteRange } from '../state/ranges.ts';
 import { sealedFor, stepIn } from './fence.ts';
+
+/** The target of a split that was given up has no state after a restart, and must not be read. */
+export function closeForReads({ ranging }: Partition): void {
+  noteRange(ranging, firstRangeState, ranging.sinceIndex);
+}
 
 /** The step may have been begun. */
 export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {

@@ -4,6 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import { isReopening, type RangeStep } from '../../../cluster/map-format.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { decodePayload, isHostStopped, originalEntry } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
@@ -60,11 +61,15 @@ export async function tryApplyStep(
     const run = async (): Promise<boolean> => {
       if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
       if (isOver()) return false;
-      if (step.kind === 'split') await deleteRange(replicas, partition, { step, entry });
+      if (step.kind === 'split')
+        await replaceRange(replicas, partition, { ...step, index: entry.index });
       else await takeSource(replicas, partition, { step, index: entry.index, timestamp });
       return true;
     };
-    if (!(await stepNaming(replicas, partition, { entry, step, run }))) return false;
+    const running = stepNaming(replicas, partition, { entry, step, run });
+    const sides = { source: partition, targetId: step.targetId };
+    if (!(await (step.kind === 'split' ? withTarget(replicas, sides, running) : running)))
+      return false;
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
     // The machine's own store has the merge, but the ledger is not in that store.
@@ -87,19 +92,23 @@ export async function tryApplyStep(
   return !isHostStopped(replicas);
 }
 
-/** The target takes no write until then (`awaitsSource`), so it must not lead after a failure. */
-async function deleteRange(
+/**
+ * The target of a split takes no write while its source changes (`awaitsSource`), so it must not
+ * lead beside a source that has failed.
+ */
+async function withTarget<Result>(
   replicas: Replicas,
-  source: Partition,
-  { step, entry }: { readonly step: RangeStep; readonly entry: Entry },
-): Promise<void> {
-  const target = replicas.partitions.get(step.targetId);
+  { source, targetId }: { readonly source: Partition; readonly targetId: PartitionId },
+  splitting: Promise<Result>,
+): Promise<Result> {
   try {
-    await replaceRange(replicas, source, { range: step.range, index: entry.index });
+    return await splitting;
   } catch (error) {
-    if (target !== undefined && !isUnusable(source)) stopPartition(replicas, target, error);
+    const target = replicas.partitions.get(targetId);
+    if (target?.raft.log.lastIndex && !isUnusable(source)) stopPartition(replicas, target, error);
     throw error;
   } finally {
+    const target = replicas.partitions.get(targetId);
     if (target !== undefined && target.proposals.queue.length > 0) markDirty(replicas, target);
   }
 }

@@ -13,8 +13,10 @@ import { instanceOf } from '../../../typed/machine.ts';
 import type { ApplyNote, NodeSettings, Stop } from '../../shared/index.ts';
 import { isFromBefore, openNote } from '../../shared/index.ts';
 import { machineFailed } from '../machine-failed.ts';
+import { partitionOf } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { enqueueCommit } from '../storage/queue.ts';
 import { stoppedAt } from './stops.ts';
 
 type Results = ReturnType<StateMachine['apply']>;
@@ -100,7 +102,7 @@ export function applyNaming(
 }
 
 /** Runs the machine's part in a split or merge. @throws what `run` throws */
-export function stepNaming<Result>(
+export async function stepNaming<Result>(
   replicas: Replicas,
   partition: Partition,
   work: { readonly entry: Entry; readonly step: RangeStep; readonly run: () => Promise<Result> },
@@ -114,9 +116,17 @@ export function stepNaming<Result>(
   const stop = { partitionId: partition.id, index, term, ...named, isSkipWanted: false };
   const note = openNote(replicas.settings.evidenceDirectory, partition.id);
   note?.write(stop);
-  return guarded(note, work.run, (error) =>
-    isKommanderError(error, 'APPLY_FAILED') ? stoppedAt(replicas, partition, stop, error) : error,
-  );
+  try {
+    return await work.run();
+  } catch (thrown) {
+    if (!isKommanderError(thrown, 'APPLY_FAILED')) throw thrown;
+    const error = stoppedAt(replicas, partition, stop, thrown);
+    // A process that ends at every failure would never store the name.
+    if (error !== thrown) await enqueueCommit(replicas, partitionOf(replicas, 0));
+    throw error;
+  } finally {
+    note?.remove();
+  }
 }
 
 export function applyFailed(

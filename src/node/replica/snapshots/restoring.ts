@@ -20,6 +20,7 @@ import { restoreLedger } from '../ledger/replica.ts';
 import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
+import { closeForReads } from '../ranges/skipped-steps.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';
@@ -136,6 +137,7 @@ export async function restoreBase(
     return;
   }
   const isGivenUp = isBorrowed(descriptor) && replicas.skips.givenUpIds.has(partition.id);
+  if (isGivenUp) closeForReads(partition);
   if (replicas.ranges.splitSources.has(partition) || isGivenUp)
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
