@@ -9,7 +9,12 @@ import type { Random } from '../../base/random.ts';
 import type { Host } from '../../node/host.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
-import type { CommittedEntry, MachineFactory, StateMachine } from '../../ports/state-machine.ts';
+import type {
+  CommittedEntry,
+  KeyRange,
+  MachineFactory,
+  StateMachine,
+} from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Raft } from '../../raft/recording.ts';
@@ -168,6 +173,8 @@ export interface Play {
   isAltered(machine: StateMachine): boolean;
   /** As in `ModelParts`. */
   readonly stopsAll: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
+  /** As in `ModelParts`. */
+  readonly failsAt: ((partitionId: PartitionId, range: KeyRange) => boolean) | undefined;
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   keyOf(entry: CommittedEntry): string | undefined;
   /** As in `ModelParts`. */

@@ -5,10 +5,12 @@ import { isDeepStrictEqual } from 'node:util';
 import {
   brokenRangeRuleOf,
   changeAt,
+  changeOf,
   isRetired,
   type PartitionMap,
 } from '../../../cluster/partition-map.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import { skipOfChange } from '../../../node/replica/skips/gate.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -115,8 +117,12 @@ function checkOwner(
   { partitionId, index }: CommittedEntry,
   hash: number,
 ): void {
-  const { map } = rangesOf(world);
-  const ownerId = ownerOfHash(rangesOf(world), hash);
+  const ranges = rangesOf(world);
+  const change = changeOf(ranges.map, partitionId);
+  // A partition that has given its change up owns its former keys, before the map says so.
+  const isGivenUp = host && change && skipOfChange(host.replicas, partitionId, change.version);
+  const map = (isGivenUp && ranges.maps.get(change.version)) || ranges.map;
+  const ownerId = ownerOfHash({ ...ranges, map }, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
   const applied = host?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
   if (ownerId === partitionId && applied === version) return;

@@ -90,6 +90,7 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
     },
     isAltered,
     stopsAll: world.play?.stopsAll,
+    failsAt: world.play?.failsAt,
     digests() {
       coverage.digestGiven += 1;
       if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);

@@ -13,7 +13,8 @@ const restartOneIn = 3;
 
 /** @returns whether the run expects this stop */
 export function tryOrderSkip(world: World, { seat, number }: Life, error: unknown): boolean {
-  if (world.play?.stopsAll === undefined || !isKommanderError(error, 'APPLY_FAILED')) return false;
+  const isExpected = (world.play?.stopsAll ?? world.play?.failsAt) !== undefined;
+  if (!isExpected || !isKommanderError(error, 'APPLY_FAILED')) return false;
   const { entry } = error.details;
   const random = streamOf(world.settings.seed, `skip ${seat.nodeId} ${number}`);
   if (random.below(restartOneIn) > 0) seat.entryToSkip = entry;

@@ -85,6 +85,8 @@ export interface WatchOptions {
   readonly stopsAll?: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
   /** Called when the machine computes its digest. */
   readonly digests: () => void;
+  /** Whether no replica can delete the range in a split, or take it in a merge. */
+  readonly failsAt?: ((partitionId: PartitionId, range: KeyRange) => boolean) | undefined;
   /** Bytes by which snapshots are padded, so that they travel in several pieces. */
   readonly snapshotPadding: () => number;
   /** Returns what is wrong with the machine's state, or undefined. */
@@ -285,11 +287,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   /** Deletes the range and then restores it, so that a fault can strike between the steps. */
+  function checkRange(range: KeyRange): void {
+    if (options.failsAt?.(order.partitionId, range)) throw new Error('the range cannot be moved');
+  }
+
   async function restoreRange(
     range: KeyRange,
     data: SnapshotData | undefined,
     sourceIndex?: LogIndex,
   ): Promise<void> {
+    checkRange(range);
     await (onDisk ?? inner).restoreRange?.(range, undefined);
     await pass('restore');
     if (data !== undefined) {
@@ -304,6 +311,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     source: StateMachine,
     sourceIndex?: LogIndex,
   ): Promise<void> {
+    if (sourceIndex !== undefined) checkRange(range);
     await pass('restore');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);

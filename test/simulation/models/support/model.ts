@@ -6,7 +6,11 @@ import type { KommanderError } from '../../../../src/base/errors.ts';
 import type { Random } from '../../../../src/base/random.ts';
 import type { KommanderNode } from '../../../../src/node/shared/api/node.ts';
 import type { NodeOptions } from '../../../../src/node/shared/api/options.ts';
-import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
+import type {
+  CommittedEntry,
+  KeyRange,
+  StateMachine,
+} from '../../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import type { PartitionId } from '../../../../src/ports/wal.ts';
 import type { SimulationSettings } from '../../../../src/testing/simulation/plan/options.ts';
@@ -44,6 +48,8 @@ export interface ModelParts<Machine extends StateMachine> {
   isAltered?(machine: Machine): boolean;
   /** Whether every replica stops at this entry. The operator then skips it. */
   readonly stopsAll?: (entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean;
+  /** Likewise for a split that deletes this range, or a merge that takes it. */
+  readonly failsAt?: (partitionId: PartitionId, range: KeyRange) => boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /**

@@ -116,6 +116,7 @@ function playOf(stage: Stage): Play {
       observed(stage, parts.stateMachine?.(id, nodeId) ?? world.makeMachine(id)),
     isAltered: (machine) => parts.isAltered?.(machine) === true,
     stopsAll: parts.stopsAll,
+    failsAt: parts.failsAt,
     nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
     keyOf: (entry) => must(parts.keyOf, 'a model has keyOf where partitions change')(entry),
     fixedIds: parts.fixedIds ?? [],
