@@ -58,6 +58,8 @@ export class Connection {
   failure: Error | undefined;
   /** By table, the sum of the hashes of all changes (`digest.ts`). A rollback restores it. */
   sums: number[] = [];
+  /** What all tables have added to their sums on this connection. Undoing a part restores it. */
+  changeSum = 0;
   /** The first row of another key that the command has changed. A rollback restores it. */
   otherKeyChange: { readonly table: string; readonly error: Error } | undefined;
   /** Set while an entry runs again whose ranked search has spoiled the transaction. */
@@ -153,12 +155,13 @@ export class Connection {
   /** Undoes what `run` has changed if it throws. */
   atomically<Result>(run: () => Result): Result {
     const sums = this.sums.slice();
-    const { otherKeyChange } = this;
+    const { otherKeyChange, changeSum } = this;
     this.step('SAVEPOINT part');
     try {
       return run();
     } catch (error) {
       this.sums = sums;
+      this.changeSum = changeSum;
       this.otherKeyChange = otherKeyChange;
       this.step('ROLLBACK TO part');
       throw error;

@@ -30,6 +30,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
       connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
     addValues(hash.reset(), values);
     connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
+    connection.changeSum = (connection.changeSum + hash.high) | 0;
     return null;
   });
   for (const [at, table] of tables.entries()) {

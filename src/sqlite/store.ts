@@ -104,7 +104,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   get changeSum(): number {
-    return this.#found()?.connection.sums.reduce((sum, each) => (sum + each) | 0, 0) ?? 0;
+    return this.#found()?.connection.changeSum ?? 0;
   }
 
   get fileBytes(): number | undefined {
