@@ -1,14 +1,16 @@
 // What does it cost to compare the outcomes of commands? The CPU time of a write, with three nodes
 // in this process and the callers on the leader. Each command returns an object and emits an event.
-// Rounds with and without the comparison take turns in one cluster, and the median of their ratios
-// counts. Rounds are short, so that checkpoints do not decide. That leaves out the five calls a
-// second to each peer too. Expected: under 3 %.
+// Rounds with and without the comparison take turns in one cluster. Each is one batch, so short that
+// both kinds meet the same noise. The median of their ratios counts, with its interval of confidence.
+// That leaves out checkpoints, and the five calls a second to each peer. Expected: under 3 %. With
+// `--control` no round compares, so the interval should hold 0.
 //
-//   npm run bench -- outcomes [--cases memory,sqlite] [--writes 512] [--repeat 201]
+//   npm run bench -- outcomes [--cases memory,sqlite] [--writes 128] [--seconds 24] [--control]
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
+import { seededRandom } from '../src/base/random.ts';
 import { type CommandContext, defineMachine, openNode, type StateMachine } from '../src/index.ts';
 import { type Database, sqlite } from '../src/sqlite/index.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
@@ -22,14 +24,16 @@ const caseNames = ['memory', 'sqlite'] as const;
 const { values } = parseArgs({
   options: {
     cases: { type: 'string', default: caseNames.join() },
-    writes: { type: 'string', default: '512' },
-    repeat: { type: 'string', default: '201' },
+    writes: { type: 'string', default: '128' },
+    seconds: { type: 'string', default: '24' },
+    control: { type: 'boolean', default: false },
   },
 });
 const writeCount = numberOf('writes', values.writes, { min: 1, max: 10_000_000 });
-const repeat = numberOf('repeat', values.repeat, { min: 1, max: 1_000 });
-const inFlight = 512;
-const warmUpRounds = 30;
+const seconds = numberOf('seconds', values.seconds, { min: 1, max: 3_600 });
+const pairsMin = 10;
+const warmUpShare = 0.2;
+const random = seededRandom(1);
 const value = 'v'.repeat(66);
 
 function serviceOf<State extends object>(
@@ -63,16 +67,26 @@ const services = {
 for (const name of choicesOf('cases', values.cases, caseNames)) {
   await using stack = new AsyncDisposableStack();
   const measure = await opened(stack, services[name]);
-  const [on, off] = [() => measure(true), () => measure(false)];
-  const rounds: { on: number; off: number }[] = [];
-  for (let round = -warmUpRounds; round < repeat; round++) {
+  const [on, off] = [() => measure(!values.control), () => measure(false)];
+  const pairs: { on: number; off: number }[] = [];
+  const startMs = performance.now();
+  for (let share = 0; share < 1 || pairs.length < pairsMin; ) {
+    // A fixed order could fall into step with the collector or with the log's batches.
     const micros =
-      round % 2 === 0 ? { on: await on(), off: await off() } : { off: await off(), on: await on() };
-    if (round >= 0) rounds.push(micros);
+      random.below(2) === 0
+        ? { on: await on(), off: await off() }
+        : { off: await off(), on: await on() };
+    if (share >= warmUpShare) pairs.push(micros);
+    share = (performance.now() - startMs) / (1_000 * seconds);
   }
-  const percent = 100 * (median(rounds.map((each) => each.on / each.off)) - 1);
-  const without = median(rounds.map((each) => each.off)).toFixed(1);
-  console.log(`${name.padEnd(8)} ${without} µs without, ${percent.toFixed(1)} % more with`);
+  const without = median(pairs.map((each) => each.off));
+  const percents = pairs.map((each) => 100 * (each.on / each.off - 1)).sort((a, b) => a - b);
+  // The number of rounds below the true median is binomial, whatever the noise is like.
+  const lowAt = Math.max(0, Math.floor(percents.length / 2 - 0.98 * Math.sqrt(percents.length)));
+  const [low, high] = [percents[lowAt], percents.at(-1 - lowAt)].map((each) => each?.toFixed(1));
+  console.log(
+    `${name.padEnd(8)} ${without.toFixed(1)} µs without, ${median(percents).toFixed(1)} % more with (95 %: ${low} to ${high}; ${pairs.length} pairs)`,
+  );
 }
 
 /** @returns a function that runs a round, and resolves with its microseconds per write */
@@ -102,15 +116,16 @@ async function opened(
   const route = leader.route('', service);
   const put = (input: { key: string; value: string }): Promise<unknown> =>
     route.replicate({ name: 'put', input }, { retry: true });
+  let keyCount = 0;
   return async (isCompared) => {
     for (const [instance, hasher] of hashers) instance.hasher = isCompared ? hasher : undefined;
     const usage = process.cpuUsage();
-    let count = 0;
-    const keepWriting = async (): Promise<void> => {
-      while (count < writeCount) await put({ key: `customer-${count++ % 1_024}`, value });
-    };
-    await Promise.all(Array.from({ length: inFlight }, keepWriting));
+    await Promise.all(
+      Array.from({ length: writeCount }, () =>
+        put({ key: `customer-${keyCount++ % 1_024}`, value }),
+      ),
+    );
     const { user, system } = process.cpuUsage(usage);
-    return (user + system) / count;
+    return (user + system) / writeCount;
   };
 }
