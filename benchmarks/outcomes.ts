@@ -1,9 +1,9 @@
 // What does it cost to compare the outcomes of commands? The CPU time of a write, with three nodes
 // in this process and the callers on the leader. Each command returns an object and emits an event.
-// Rounds with and without the comparison take turns in one cluster. Each is one batch, so short that
-// both kinds meet the same noise. The median of their ratios counts, with its interval of confidence.
-// That leaves out checkpoints, and the five calls a second to each peer. Expected: under 3 %. With
-// `--control` no round compares, so the interval should hold 0.
+// Rounds with and without the comparison take turns in one cluster. Each is one batch, so short
+// that both kinds meet the same noise. The median of their ratios counts, with its interval of
+// confidence. That leaves out checkpoints, and the five calls a second to each peer. Expected:
+// under 3 %. With `--control` no round compares, so the interval should hold 0.
 //
 //   npm run bench -- outcomes [--cases memory,sqlite] [--writes 128] [--seconds 24] [--control]
 

@@ -21,8 +21,8 @@ import type { StoreItem } from '../ports/store-items.ts';
 import type { StoredPartition, Wal } from '../ports/wal.ts';
 
 /**
- * Makes a stopped node skip the entry that it has named, or give up that split or merge. This is what
- * `kommander wal skip` does, for any log store. It may be repeated.
+ * Makes a stopped node skip the entry that it has named, or give up that split or merge. This is
+ * what `kommander wal skip` does, for any log store. It may be repeated.
  *
  * @param options `wal` is the node's store, which must be closed. `entry` is the name, such as
  *   `1:42:3`. `evidenceDirectory` is the node's, in which a process that was killed has left a note

@@ -118,8 +118,8 @@ export function noteOutcomes(
   if (hasMisfit) replicas.outcomes.exchangeAtMs = Number.NEGATIVE_INFINITY;
   if (suspectIndex === undefined) return undefined;
   return tryConfirm(replicas, partition, suspectIndex).then((isConfirmed) => {
-    // Without an answer, a bug is still COMMAND_FAILED, which says that it may have committed. But a
-    // command may have made a refusal or a result of a statement that does not fit.
+    // Without an answer, a bug is still COMMAND_FAILED, which says that it may have committed. But
+    // a command may have made a refusal or a result of a statement that does not fit.
     if (!(isInDoubt(partition) || (hasMisfit && !isConfirmed))) return;
     const lastIndex = storedIndex(partition.gaps, partition.applying.machineIndex) ?? 0;
     settleSkipped(partition, lastIndex, 'a command has failed here, and perhaps only here');

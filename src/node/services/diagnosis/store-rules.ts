@@ -1,6 +1,6 @@
 // The troubles of the databases of services, the replicas in doubt or cut off by a skip, and the
-// findings about them. They travel in a call of their own, because releases have fixed the format of
-// the other facts.
+// findings about them. They travel in a call of their own, because releases have fixed the format
+// of the other facts.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';
