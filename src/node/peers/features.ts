@@ -109,6 +109,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     stored: { isUsed: ({ releases }) => releases.hasGatedVersion },
   },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
+  cuts: { generation: 7, title: 'consistent and continuous backups' },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

@@ -24,6 +24,7 @@ export type FeatureName =
   | 'skips'
   | 'callers'
   | 'queues'
+  | 'cuts'
   | 'outcomes';
 
 /** A member that keeps the cluster from using a feature. */
