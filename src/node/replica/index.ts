@@ -6,6 +6,7 @@ export { checkMergeVersions, codeRefusal } from './agenda/guards.ts';
 export { machineNameOf } from './agenda/own-version.ts';
 export { survey } from './agenda/survey.ts';
 export { planSwitch, type Survey } from './agenda/switch-plan.ts';
+export { pauseAppending, resumeAppending } from './appending/pausing.ts';
 export { replaceByCopy } from './apply/replacing.ts';
 export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
 export { askHere, askThere, resultsThere } from './calls/ledger-calls.ts';
@@ -118,6 +119,7 @@ export {
 export {
   awaitsSource,
   isAtVersion,
+  isFenced,
   routedVersion,
   securedVersion,
   stepIn,

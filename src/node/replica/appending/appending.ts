@@ -39,6 +39,7 @@ import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { noteAppended } from '../ticks/pacing.ts';
+import { awaitsPause } from './pausing.ts';
 import { checkAppendable } from './refusals.ts';
 
 /** The first proposals of the queue, which are appended together. */
@@ -70,7 +71,7 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
       refuse(replicas, partition, proposal, diskFull(replicas, partition));
     return;
   }
-  if (!mayStamp(replicas)) return;
+  if (!mayStamp(replicas) || awaitsPause(replicas, partition)) return;
   while (proposals.queue.length > 0 && !isFenced(replicas, partition)) {
     const batch = firstBatch(replicas, partition);
     if (batch.fates.length === 0) return;

@@ -9,6 +9,7 @@ import type { Peers } from '../../peers/index.ts';
 import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Agendas, newAgendas } from './agenda.ts';
+import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { Stall } from './leadership.ts';
@@ -91,6 +92,7 @@ export interface Replicas extends Shared {
   readonly turns: Turns;
   readonly quiet: NodeQuiet<Partition>;
   readonly pacing: Pacing<Partition>;
+  readonly appendPause: AppendPause<Partition>;
   readonly answers: Answers;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
@@ -124,6 +126,7 @@ export function newReplicas(
     turns: newTurns(),
     quiet: { campaigners: [], exchanges: new Map() },
     pacing: newPacing(),
+    appendPause: { timer: undefined, waiting: new Set() },
     answers: newAnswers(),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),

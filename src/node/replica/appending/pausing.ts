@@ -1,0 +1,29 @@
+// Lets the logs that this node leads stand still for a moment, so that a backup finds a cut
+// (docs/internals/backups.md#cuts). Only its chance depends on the pause, never its correctness.
+
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+
+/** Appends nothing for `pauseMs`, at most half an election timeout. No pause is ever prolonged. */
+export function pauseAppending(replicas: Replicas, pauseMs: number): void {
+  const { clock, electionMs } = replicas.settings;
+  replicas.appendPause.timer ??= clock.setTimer(Math.min(pauseMs, electionMs / 2), () =>
+    resumeAppending(replicas),
+  );
+}
+
+export function resumeAppending(replicas: Replicas): void {
+  const { appendPause } = replicas;
+  appendPause.timer?.cancel();
+  appendPause.timer = undefined;
+  for (const partition of appendPause.waiting) markDirty(replicas, partition);
+  appendPause.waiting.clear();
+}
+
+/** Whether the partition's proposals must wait. If so, it gets a turn after the pause. */
+export function awaitsPause({ appendPause }: Replicas, partition: Partition): boolean {
+  if (appendPause.timer === undefined) return false;
+  appendPause.waiting.add(partition);
+  return true;
+}
