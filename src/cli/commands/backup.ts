@@ -76,15 +76,26 @@ async function runBackup({ out }: BackupFlags, command: Command): Promise<void> 
       const reply = await request(target, '/v1/backup', { method: 'POST', signal });
       return await saveBackup(received(reply, askedUrl(target), progress), out);
     });
-    const { nodeId: node, clusterId, partitions } = manifest;
+    const { nodeId: node, clusterId, partitions, consistent = false } = manifest;
     const bytes = partitions.reduce((sum, partition) => sum + partition.byteLength, 0);
     const time = formatTimestamp(manifest.timestamp);
     show(
       command,
-      { directory: out, node, clusterId, partitionCount: partitions.length, bytes, time },
+      {
+        directory: out,
+        node,
+        clusterId,
+        partitionCount: partitions.length,
+        bytes,
+        time,
+        consistent,
+      },
       () =>
         `backup of node ${node}, cluster ${clusterId}, in ${out}\n` +
-        `${partitions.length} partitions, ${bytes} bytes, everything acknowledged by ${time}\n`,
+        `${partitions.length} partitions, ${bytes} bytes, everything acknowledged by ${time}\n` +
+        (consistent
+          ? ''
+          : 'its partitions are from different moments, because a member runs an earlier release\n'),
     );
   } finally {
     // An answer that is not read to its end would keep this process and the node's copy alive until

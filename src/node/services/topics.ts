@@ -1,6 +1,7 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/index.ts';
+import { positionsTopic } from './backup/positions.ts';
 import { backupTopics } from './backup/remote-copies.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
 import { storesTopic } from './diagnosis/store-rules.ts';
@@ -18,4 +19,5 @@ export const serviceTopics: readonly Topic<unknown, unknown, Services>[] = [
   storesTopic,
   ...diagnosisTopics,
   ...backupTopics,
+  positionsTopic,
 ];

@@ -118,6 +118,7 @@ export {
   type BackupState,
   backupFileName,
   encodeManifest,
+  entriesPart,
   FrameKind,
   frameOf,
 } from './formats/backup.ts';

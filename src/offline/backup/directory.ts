@@ -21,19 +21,10 @@ import {
 } from '../../node/shared/formats/backup.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
 import { isOutOfSpace } from '../../wal/files/files.ts';
+import type { SingleBackup } from './single-source.ts';
 
 const manifestName = 'manifest.json';
 const pieceBytesMax = 262_144;
-
-/** A backup whose manifest was read and checked. */
-export interface BackupDirectory {
-  readonly path: string;
-  readonly manifest: BackupManifest;
-  /** SHA-256 of the manifest's bytes; identifies the backup and its copies. */
-  readonly manifestHash: string;
-  /** Hears of every piece that is read from a copy. */
-  readonly onRead?: (partition: BackupPartition, byteLength: number) => void;
-}
 
 interface FileSums {
   readonly byteLength: number;
@@ -205,7 +196,7 @@ async function writeManifest(path: string, bytes: Uint8Array): Promise<void> {
  * @throws BACKUP_CORRUPT   the manifest is missing or damaged
  * @throws INVALID_ARGUMENT it cannot be opened
  */
-export async function openBackup(directory: string): Promise<BackupDirectory> {
+export async function openBackup(directory: string): Promise<SingleBackup> {
   const path = resolve(directory);
   if (basename(path).endsWith('.draft')) {
     throw corruptBackup(`${path} is left over from an interrupted backup`);
@@ -217,7 +208,8 @@ export async function openBackup(directory: string): Promise<BackupDirectory> {
       throw corruptBackup(`its manifest has ${size} bytes; the limit is ${manifestBytesMax}`);
     const bytes = await file.readFile();
     const manifestHash = createHash('sha256').update(bytes).digest('hex');
-    return { path, manifest: decodeManifest(bytes), manifestHash };
+    const pieces: SingleBackup['pieces'] = (partition) => piecesOfCopy(path, partition);
+    return { manifest: decodeManifest(bytes), manifestHash, pieces };
   } finally {
     await file.close();
   }
@@ -244,8 +236,8 @@ async function openPart(path: string): Promise<FileHandle> {
  *
  * @throws BACKUP_CORRUPT after the last piece: the file is missing or does not match the manifest
  */
-export async function* piecesOfCopy(
-  { path, onRead }: BackupDirectory,
+async function* piecesOfCopy(
+  path: string,
   partition: BackupPartition,
 ): AsyncGenerator<Uint8Array, undefined> {
   const file = await openPart(join(path, partition.file));
@@ -259,7 +251,6 @@ export async function* piecesOfCopy(
       const piece = buffer.subarray(0, bytesRead);
       hash.update(piece);
       byteLength += bytesRead;
-      onRead?.(partition, bytesRead);
       yield piece;
     }
     checkSums(partition, { byteLength, sha256: hash.digest('hex') });

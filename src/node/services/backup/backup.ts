@@ -1,18 +1,21 @@
 // Backs up a running cluster as one stream: the partition map, and a copy of each of its partitions
-// at some committed entry. The backup contains everything that was acknowledged before it began.
-// `cut.ts` chooses the copies.
+// with the entries up to one cut (`cut.ts`). The backup contains everything that was acknowledged
+// before it began. `sources.ts` chooses the copies.
 
 import { createHash } from 'node:crypto';
+import { assert } from '../../../base/assert.ts';
 import { utf8Bytes } from '../../../base/bytes.ts';
-import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import { encodeSystemState } from '../../../cluster/system-state.ts';
+import { encodeRuns } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { BackupPartition } from '../../shared/index.ts';
 import {
   backupFileName,
   clusterIdOf,
   encodeManifest,
+  entriesPart,
   FrameKind,
   frameOf,
   gapsOf,
@@ -21,7 +24,10 @@ import {
 } from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
-import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
+import { type Cut, indexIn, memberWithoutCuts } from './cut.ts';
+import { entriesIn } from './entries.ts';
+import { notCopied } from './local-copies.ts';
+import { beginCopying, type Copying, copyIn, dropSource, holdCopies } from './sources.ts';
 
 type Copy = Omit<HeldCopy, 'free'>;
 
@@ -53,39 +59,47 @@ export async function* backUp(
   }
   services.backups.isRunning = true;
   try {
-    yield* streamOf(await beginCut({ services, signal }));
+    yield* streamOf(await beginCopying({ services, signal }));
   } finally {
     services.backups.isRunning = false;
   }
 }
 
-async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
-  const { services } = cut;
+async function* streamOf(copying: Copying): AsyncGenerator<Uint8Array, undefined> {
+  const { services } = copying;
+  const peer = memberWithoutCuts(services);
+  if (peer !== undefined)
+    services.observe({ level: 'warn', name: 'backup-not-consistent', fields: { peer } });
   // Every leader has answered, so this timestamp is not below the timestamp of any acknowledged
   // entry.
-  const timestamp = services.time.hybrid.now();
+  const begunAt = services.time.hybrid.now();
   try {
     // The receiver learns that the backup has begun before the snapshots are taken, which may take
     // long.
     yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(0, 'state')));
-    await holdStates(cut);
-    const partitions = [yield* contentOf(cut, 0, systemCopy(cut))];
-    for (const partitionId of cut.map.entries.keys()) {
-      const copy = await copyIn(cut, partitionId);
+    const cut = await holdCopies(copying);
+    const partitions = [yield* contentOf(copying, 0, systemCopy(copying), undefined)];
+    for (const partitionId of copying.map.entries.keys()) {
+      const copy = await copyIn(copying, partitionId);
       yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(partitionId, copy.facts.kind)));
-      partitions.push(yield* contentOf(cut, partitionId, copy));
-      dropSource(cut, partitionId);
+      partitions.push(yield* contentOf(copying, partitionId, copy, cut));
+      dropSource(copying, partitionId);
     }
-    const clusterId = clusterIdOf(services.cluster.genesis);
-    const manifest = { clusterId, nodeId: services.settings.nodeId, timestamp, partitions };
+    const manifest = {
+      clusterId: clusterIdOf(services.cluster.genesis),
+      nodeId: services.settings.nodeId,
+      timestamp: cut?.timestamp ?? begunAt,
+      ...(cut && { consistent: true as const }),
+      partitions,
+    };
     yield* frameOf(FrameKind.manifest, encodeManifest(manifest));
   } finally {
-    for (const partitionId of cut.sources.keys()) dropSource(cut, partitionId);
+    for (const partitionId of copying.sources.keys()) dropSource(copying, partitionId);
   }
 }
 
 /** A snapshot of partition 0 could have a later map than the one that the copies fit. */
-function systemCopy({ services, map, system: { index, term } }: Cut): Copy {
+function systemCopy({ services, map, system: { index, term } }: Copying): Copy {
   const bytes = encodeSystemState({ ...services.cluster.roster, map });
   const parts = [{ name: machinePart, byteLength: bytes.byteLength }];
   const timestamp = services.time.hybrid.now();
@@ -97,16 +111,18 @@ function systemCopy({ services, map, system: { index, term } }: Cut): Copy {
   };
 }
 
+/** Produces the file of a partition: its copy, and the entries from there to the cut. */
 async function* contentOf(
-  { services, signal }: Cut,
+  copying: Copying,
   partition: PartitionId,
   copy: Copy,
+  cut: Cut | undefined,
 ): AsyncGenerator<Uint8Array, BackupPartition> {
+  const { services, signal } = copying;
   const hash = createHash('sha256');
   let byteLength = 0;
   let turnBytes = 0;
-  checkNotEnded(services, signal);
-  for await (const { bytes } of copy.pieces(0)) {
+  async function* framed(bytes: Uint8Array): AsyncGenerator<Uint8Array, undefined> {
     hash.update(bytes);
     byteLength += bytes.byteLength;
     yield* frameOf(FrameKind.bytes, bytes);
@@ -117,11 +133,37 @@ async function* contentOf(
     }
     checkNotEnded(services, signal);
   }
-  const { kind } = copy.facts;
+  checkNotEnded(services, signal);
+  for await (const { bytes } of copy.pieces(0)) yield* framed(bytes);
+  const { facts } = copy;
+  const copiedBytes = byteLength;
+  const index = cut === undefined ? facts.index : indexIn(cut, partition);
+  assert(facts.index <= index, 'a cut has all that was applied before it');
+  let { term } = facts;
+  try {
+    const range = { partitionId: partition, afterIndex: facts.index, throughIndex: index };
+    for await (const entries of entriesIn(copying, range)) {
+      term = entries.at(-1)?.term ?? term;
+      yield* framed(Buffer.concat(encodeRuns(entries)));
+    }
+  } catch (error) {
+    if (
+      !isKommanderError(error, 'ENTRIES_COMPACTED') &&
+      !isKommanderError(error, 'UNKNOWN_PARTITION')
+    )
+      throw error;
+    throw notCopied(partition, 'its log was removed or replaced meanwhile');
+  }
+  const { kind } = facts;
   const file = backupFileName(partition, kind);
   const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
   const gaps = gapsOf(services.cluster.genesis.gaps, partition);
-  return { ...head, ...copy.facts, ...(gaps.length > 0 && { gaps }) };
+  const whole = { ...head, ...facts, ...(gaps.length > 0 && { gaps }) };
+  if (index === facts.index) return whole;
+  const end = { index, term, timestamp: Math.max(facts.timestamp, cut?.timestamp ?? 0) };
+  if (whole.kind === 'log') return { ...whole, ...end };
+  const parts = [...whole.parts, { name: entriesPart, byteLength: byteLength - copiedBytes }];
+  return { ...whole, ...end, parts, baseIndex: facts.index, baseTerm: facts.term };
 }
 
 function checkNotEnded(services: Services, signal: AbortSignal | undefined): void {

@@ -1,228 +1,110 @@
-// Finds copies of all partitions that fit one version of the map, so that every key is in exactly
-// one of them. A split or merge costs only the copies of its own partitions
-// (docs/internals/storage.md#taking-a-backup).
+// Takes a cut: a committed index for every partition of one map, such that an entry in the cut was
+// appended before some moment, and every entry that was committed before that moment is in the cut.
+// No clock takes part. docs/internals/backups.md#cuts has the argument.
 
 import { must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
+import { KommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { refreshMap } from '../../control/index.ts';
-import { backOff, earlierMember, poll, retry, retryOn } from '../../peers/index.ts';
-import type { Partition } from '../../replica/index.ts';
-import {
-  damageOf,
-  hasOtherVoter,
-  hasReplica,
-  isDamaged,
-  isInDoubt,
-  partitionOf,
-  trustedSources,
-} from '../../replica/index.ts';
-import { checkOpen, limitsIn } from '../../shared/index.ts';
-import type { HeldCopy } from '../state/backup.ts';
-import {
-  type BackupWork,
-  catchUpHere,
-  holdHere,
-  isCopiedAsLog,
-  notCopied,
-  stepLimits,
-  type VersionedRange,
-} from './local-copies.ts';
-import { type CaughtUp, catchUpThere, holdThere } from './remote-copies.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { connectedIds, peerLacks, retry, retryOn } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Services } from '../state/context.ts';
+import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
+import { findLeads, type Lead, type Leads } from './positions.ts';
 
-/** Partitions that ask their leaders at a time. */
-const readsMax = 64;
-/** Snapshots that are taken at a time; each may hold a whole state in memory. */
-const snapshotsMax = 2;
-/**
- * Rounds for the partitions that have changed. The pauses between them add up to about 30 election
- * timeouts.
- */
-const roundsMax = 128;
-/** Copies that may fail for a damaged store before the backup does. */
-const damagesMax = 16;
-/** Pauses without a running rebuild after which a backup gives up on a damaged replica. */
-const idlePausesMax = 32;
-
-interface Source extends VersionedRange, CaughtUp {
-  copy: HeldCopy | undefined;
+export interface Cut {
+  /** Without the splits and merges that are under way. */
+  readonly map: PartitionMap;
+  /** The last entry of each partition of `map`, as a stored index. */
+  readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
+  /** Taken after the cut's moment. */
+  readonly timestamp: Timestamp;
 }
 
-export interface Cut extends BackupWork {
-  /** The map, without the splits and merges that are under way. */
-  map: PartitionMap;
-  /** The position of partition 0 when `map` was read. */
-  system: CaughtUp;
-  /** Invariant: each source has the version that its range has in `map`. */
-  readonly sources: Map<PartitionId, Source>;
-  damageCount: number;
+/** Added to the longest pause, because a round trip on one computer varies by about this much. */
+const pauseSlackMs = 5;
+
+/** A connected member whose release cannot take part in a cut. */
+export function memberWithoutCuts({ peers }: Services): string | undefined {
+  return connectedIds(peers).find((peer) => peerLacks(peers, peer, 'cuts'));
 }
 
-/**
- * Finds, for every partition, a replica that has everything acknowledged so far. Nothing is held
- * yet.
- */
-export async function beginCut(work: BackupWork): Promise<Cut> {
-  const cut: Cut = { ...work, ...(await readMap(work)), sources: new Map(), damageCount: 0 };
-  await complete(cut, () => findSources(cut));
-  return cut;
-}
+const whenUnsteady = retryOn('NO_LEADER', 'PARTITION_BUSY');
 
 /**
- * Holds all states; the map is final then. Logs cannot be split, and are held only while they are
- * copied.
+ * @param known an earlier cut. If nothing was committed since, no write is paused.
+ * @throws NO_LEADER, PARTITION_BUSY, ABORTED, NODE_CLOSED
  */
-export function holdStates(cut: Cut): Promise<void> {
-  return complete(cut, async () => {
-    await findSources(cut);
-    const unheld = [...cut.sources.values()].filter(({ copy }) => copy === undefined);
-    await forEach(cut, { ranges: unheld, countMax: snapshotsMax }, async (source) => {
-      if (!isCopiedAsLog(partitionOf(cut.services.replicas, source.partitionId)))
-        await hold(cut, source);
-    });
+export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
+  const { services } = work;
+  let missCount = 0;
+  return retry(services.peers, stepLimits(work), whenUnsteady, async () => {
+    const map = settledMap(services.cluster.map);
+    const ids = [0, ...map.entries.keys()];
+    const startMs = nowMs(services);
+    // Without a pause: writes must not wait for an attempt that cannot succeed.
+    const current = cutAt(services, map, await findLeads(work, ids, 0));
+    if (known !== undefined && isSameCut(known, current)) return current;
+    const pauseMs = Math.ceil(2 * (nowMs(services) - startMs) + pauseSlackMs) * 2 ** missCount;
+    const before = await findLeads(work, ids, Math.min(pauseMs, services.settings.electionMs));
+    // The moment of the cut is here.
+    let after = await findLeads(work, ids, 0);
+    // A lost call may have left a node paused, and any later answer will do.
+    if (after.size < before.size) after = await findLeads(work, ids, 0);
+    const cut = cutAt(services, map, after);
+    const movedId = ids.find((id) => !stoodStill(before.get(id), after.get(id)));
+    if (movedId === undefined) return cut;
+    missCount += 1;
+    throw notCopied(movedId, 'its leader has changed, or answers too slowly');
   });
 }
 
-/** The copy of a partition of the final map. */
-export async function copyIn(cut: Cut, partitionId: PartitionId): Promise<HeldCopy> {
-  const source = must(cut.sources.get(partitionId), 'the cut is complete');
-  try {
-    return source.copy ?? (await hold(cut, source));
-  } catch (error) {
-    throw isOutdated(error)
-      ? notCopied(partitionId, 'its log was removed or replaced meanwhile')
-      : error;
-  }
-}
-
-/** Frees the partition's copy, if one is held. */
-export function dropSource({ sources }: Cut, partitionId: PartitionId): void {
-  sources.get(partitionId)?.copy?.free();
-  sources.delete(partitionId);
-}
-
-/** Repeats `round` with newer maps until every partition has its source. @throws PARTITION_BUSY */
-async function complete(cut: Cut, round: () => Promise<void>): Promise<void> {
-  for (let count = 1; ; count++) {
-    const { version } = cut.map;
-    await round();
-    const missingId = [...cut.map.entries.keys()].find((id) => !cut.sources.has(id));
-    if (missingId === undefined) return;
-    if (count === roundsMax) throw notCopied(missingId, 'it is still being split, merged or moved');
-    if (cut.services.cluster.map.version === version)
-      await backOff(cut.services.peers, stepLimits(cut), count);
-    Object.assign(cut, await readMap(cut));
-    for (const [id, { rangeVersion }] of cut.sources) {
-      if (cut.map.entries.get(id)?.rangeVersion !== rangeVersion) dropSource(cut, id);
-    }
-  }
-}
-
-async function readMap(work: BackupWork): Promise<Pick<Cut, 'map' | 'system'>> {
-  const { services } = work;
-  const system = await catchUp(work, { partitionId: 0, rangeVersion: 0 });
-  if (system.nodeId !== services.settings.nodeId)
-    await refreshMap(services.control, stepLimits(work));
-  // Left out: the target of a split that has no keys yet, and the source of a merge that has none
-  // any more.
-  const entries = [...services.cluster.map.entries.values()].filter(
-    ({ partitionId, range }) =>
-      range !== undefined || changeOf(services.cluster.map, partitionId) === undefined,
-  );
-  return { system, map: { ...services.cluster.map, ...indexed(entries), changes: [] } };
-}
-
-function findSources(cut: Cut): Promise<void> {
-  const ranges = [...cut.map.entries.values()].filter(
-    ({ partitionId }) => !cut.sources.has(partitionId),
-  );
-  return forEach(cut, { ranges, countMax: readsMax }, async ({ partitionId, rangeVersion }) => {
-    const range = { partitionId, rangeVersion };
-    cut.sources.set(partitionId, { ...range, ...(await catchUp(cut, range)), copy: undefined });
-  });
-}
-
-/** A replica in doubt is busy: it hands over, and is then left out. */
-const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE', 'PARTITION_BUSY');
-
-async function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
-  const { services } = work;
-  const own = services.replicas.partitions.get(range.partitionId);
-  if (own !== undefined && hasReplica(own) && isDamaged(own)) await awaitRebuild(work, own);
-  const attempt = async (): Promise<CaughtUp> => {
-    if (own !== undefined && isInDoubt(own) && (await staysInDoubt(work, own)))
-      return catchUpThere(work, range);
-    const mayCopyRemotely =
-      services.cluster.map.version > 0 || earlierMember(services.peers, 'map') === undefined;
-    if (mayCopyRemotely && !hasReplica(partitionOf(services.replicas, range.partitionId)))
-      return catchUpThere(work, range);
-    return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };
-  };
-  return await retry(services.peers, stepLimits(work), whenLeaderless, attempt);
-}
-
-/** A peer holds one copy for this node, which the rebuild needs. @throws APPLY_FAILED */
-async function awaitRebuild({ services, signal }: BackupWork, partition: Partition): Promise<void> {
-  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
-  for (let count = 0; isDamaged(partition); ) {
-    checkOpen(services);
-    if (count === idlePausesMax || !hasOtherVoter(partition)) throw damageOf(partition);
-    if (services.rebuilding.size === 0) count += 1;
-    await backOff(services.peers, limits, idlePausesMax);
-  }
-}
-
-/** Waits for the rebuild of a replica in doubt if one is due, for the same reason. */
-async function staysInDoubt(work: BackupWork, partition: Partition): Promise<boolean> {
-  const { replicas, rebuilding, peers } = work.services;
-  const isRebuilding = (): boolean => rebuilding.has(partition.id);
-  const isDue = (): boolean =>
-    partition.outcomes?.doubt?.isChecked === false ||
-    trustedSources(replicas, partition).length > 0;
-  const limits = { ...limitsIn(replicas, replicas.settings.electionMs), signal: work.signal };
-  await poll(peers, limits, () => isRebuilding() || !isDue());
-  await poll(peers, { ...limits, deadlineMs: Number.POSITIVE_INFINITY }, () => !isRebuilding());
-  return isInDoubt(partition);
-}
-
-async function hold(cut: Cut, source: Source): Promise<HeldCopy> {
-  const isHere = source.nodeId === cut.services.settings.nodeId;
-  source.copy = await (isHere ? holdHere(cut, source) : holdThere(cut, source.nodeId, source));
-  return source.copy;
+export function isSameCut(one: Cut, other: Cut): boolean {
+  if (one.map.version !== other.map.version) return false;
+  return [...one.indexes].every(([id, index]) => other.indexes.get(id) === index);
 }
 
 /**
- * A partition that has changed loses its source. Other errors are thrown when no work is under way,
- * so no hold is missed.
+ * Leaves out the target of a split that has no keys yet, and the source of a merge that has none
+ * any more.
  */
-async function forEach<Range extends VersionedRange>(
-  cut: Cut,
-  { ranges, countMax }: { readonly ranges: readonly Range[]; readonly countMax: number },
-  work: (range: Range) => Promise<void>,
-): Promise<void> {
-  const errors: unknown[] = [];
-  const attempt = (range: Range): Promise<void> =>
-    work(range).catch((error: unknown) => {
-      // The next round finds a rebuilt replica here, or another leader.
-      const isOfDamage =
-        isKommanderError(error, 'APPLY_FAILED') &&
-        cut.damageCount++ < damagesMax &&
-        hasPeers(cut, range);
-      if (isOutdated(error) || isOfDamage) dropSource(cut, range.partitionId);
-      else errors.push(error);
-    });
-  for (let at = 0; at < ranges.length; at += countMax) {
-    await Promise.all(ranges.slice(at, at + countMax).map(attempt));
-    if (errors.length > 0) throw errors[0];
+export function settledMap(map: PartitionMap): PartitionMap {
+  if (map.changes.length === 0) return map;
+  const entries = [...map.entries.values()].filter(
+    ({ partitionId, range }) => range !== undefined || changeOf(map, partitionId) === undefined,
+  );
+  return { ...map, ...indexed(entries), changes: [] };
+}
+
+/** Whether all that is committed `after` had been appended `before`. */
+function stoodStill(before: Lead | undefined, after: Lead | undefined): boolean {
+  if (before === undefined || after === undefined) return false;
+  return before.term === after.term && after.commitIndex <= before.lastIndex;
+}
+
+/** @throws NO_LEADER, PARTITION_BUSY the leaders do not fit the map */
+function cutAt(services: Services, map: PartitionMap, leads: Leads): Cut {
+  const indexes = new Map<PartitionId, LogIndex>();
+  for (const partitionId of [0, ...map.entries.keys()]) {
+    const lead = leads.get(partitionId);
+    if (lead === undefined) throw unled(partitionId);
+    const entry = map.entries.get(partitionId);
+    if (lead.version !== (entry?.rangeVersion ?? map.version))
+      throw notCopied(partitionId, 'it is still being split, merged or moved');
+    if (entry !== undefined) indexes.set(partitionId, lead.commitIndex);
   }
+  return { map, indexes, timestamp: services.time.hybrid.now() };
 }
 
-function hasPeers({ services }: BackupWork, { partitionId }: VersionedRange): boolean {
-  const partition = services.replicas.partitions.get(partitionId);
-  return partition !== undefined && (!hasReplica(partition) || hasOtherVoter(partition));
+export function indexIn({ indexes }: Cut, partitionId: PartitionId): LogIndex {
+  return must(indexes.get(partitionId), 'a cut has every partition of its map');
 }
 
-function isOutdated(error: unknown): boolean {
-  return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
+function unled(partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    `no leader of partition ${partitionId} was confirmed for the backup; a majority of its voters must run`,
+    { code: 'NO_LEADER', details: { partitionId } },
+  );
 }

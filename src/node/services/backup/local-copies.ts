@@ -25,11 +25,12 @@ import {
   readHere,
   submitSnapshotWait,
 } from '../../replica/index.ts';
-import type { NamedSnapshot, ReadResult, WaitLimits } from '../../shared/index.ts';
+import type { LogHold, NamedSnapshot, ReadResult, WaitLimits } from '../../shared/index.ts';
 import {
   checkOpen,
   decodeDescriptor,
   limitsOf,
+  originalIndex,
   pieceBytesMax,
   storedData,
   waited,
@@ -41,6 +42,8 @@ import type { Services } from '../state/context.ts';
 export interface BackupWork {
   readonly services: Services;
   readonly signal: AbortSignal | undefined;
+  /** The entries up to a later cut will be added, so a copy need not be the latest. */
+  readonly isForCut?: boolean;
 }
 
 /** A partition with the keys that it has in one version of the map. */
@@ -52,6 +55,8 @@ export interface VersionedRange {
 export interface WantedCopy extends VersionedRange {
   /** The copy must include this entry. */
   readonly index: LogIndex;
+  /** The entries after a state are held with it. */
+  readonly holdsLog?: boolean;
 }
 
 /** The limits of one read or call. */
@@ -69,8 +74,11 @@ export async function catchUpHere(
 ): Promise<ReadResult> {
   const { services } = work;
   checkOpen(services);
-  const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
   const partition = partitionOf(services.replicas, partitionId);
+  // A linearizable read could wake the partition.
+  const isAsleep = work.isForCut === true && partition.quiet.sleep !== undefined;
+  const consistency = isAsleep ? 'local' : 'linearizable';
+  const read = { ...stepLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(services.replicas, partition, read, rangeVersion);
   if (partition.outcomes !== undefined)
     await checkTrusted(services.replicas, partition, [services.settings.nodeId]);
@@ -84,7 +92,27 @@ export function isCopiedAsLog({ machine }: Partition): boolean {
 /** @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica does not have what is wanted any more */
 export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
   const partition = partitionOf(work.services.replicas, wanted.partitionId);
-  return (isCopiedAsLog(partition) ? holdEntries : holdState)(work, partition, wanted);
+  if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
+  if (wanted.holdsLog !== true) return holdState(work, partition, wanted);
+  const hold = holdLogAfter(work.services, partition, partition.applying.lastApplied);
+  try {
+    const copy = await holdState(work, partition, wanted);
+    const free = (): void => {
+      hold.release();
+      copy.free();
+    };
+    return { ...copy, free };
+  } catch (error) {
+    hold.release();
+    throw error;
+  }
+}
+
+/** Holds what the log has after a stored index. @throws TOO_MANY_HOLDS */
+export function holdLogAfter(services: Services, partition: Partition, index: LogIndex): LogHold {
+  const afterIndex = Math.max(index, partition.raft.log.compactedIndex);
+  const fromIndex = originalIndex(partition.gaps, afterIndex) + 1;
+  return holdLog(services.replicas, partition, { fromIndex, owner: 'backup' });
 }
 
 function checkHas(
@@ -170,7 +198,7 @@ async function holdEntries(
   const { lastApplied: index } = applying;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
-  const hold = holdLog(services.replicas, partition, { fromIndex: baseIndex + 1, owner: 'backup' });
+  const hold = holdLogAfter(services, partition, baseIndex);
   return {
     facts: { kind: 'log', index, term, timestamp: services.time.hybrid.now(), baseIndex, baseTerm },
     async *pieces(start) {

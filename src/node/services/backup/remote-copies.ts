@@ -55,7 +55,7 @@ interface HoldName {
 export function catchUpThere(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
   const limits = roundTripLimits({ control: services.control, limits: stepLimits(work) });
-  const call = { topic: catchUpTopic, request, limits };
+  const call = { topic: work.isForCut ? locateTopic : catchUpTopic, request, limits };
   const partition = partitionOf(services.replicas, request.partitionId);
   return callLeader(services.replicas, partition, call).catch(throwWithoutEffect);
 }
@@ -78,9 +78,10 @@ export async function holdThere(
     }
   }
   try {
+    const topic = wanted.holdsLog ? holdWithLogTopic : holdTopic;
     // A snapshot takes as long as its state needs.
     const facts = await poll(services.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
-      ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } }),
+      ask(work, peer, { topic, request: { ...wanted, ...name } }),
     );
     return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, free };
   } catch (error) {
@@ -145,17 +146,30 @@ const catchUpTopic: Topic<VersionedRange, CaughtUp, Services> = {
   name: 'backup-catch-up',
   request: record<VersionedRange>({ partitionId: whole, rangeVersion: whole }),
   response: record<CaughtUp>({ nodeId: text, index: whole, term: whole }),
-  async answer(services, range) {
-    ledPartition(services.replicas, range.partitionId);
-    const position = await catchUpHere({ services, signal: undefined }, range);
-    return { ...position, nodeId: services.settings.nodeId };
-  },
+  answer: (services, range) => catchUpAsLeader({ services, signal: undefined }, range),
 };
+
+const locateTopic: typeof catchUpTopic = {
+  ...catchUpTopic,
+  name: 'backup-locate',
+  answer: (services, range) =>
+    catchUpAsLeader({ services, signal: undefined, isForCut: true }, range),
+};
+
+async function catchUpAsLeader(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
+  const { replicas, settings } = work.services;
+  ledPartition(replicas, range.partitionId);
+  return { ...(await catchUpHere(work, range)), nodeId: settings.nodeId };
+}
 
 /** The response is undefined until the copy is held. */
 const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Services> = {
   name: 'backup-hold',
-  request: record<HoldName & WantedCopy>({ ...holdName, rangeVersion: whole, index: whole }),
+  request: record<HoldName & Omit<WantedCopy, 'holdsLog'>>({
+    ...holdName,
+    rangeVersion: whole,
+    index: whole,
+  }),
   response: optional(
     variant<CopyFacts>({
       state: { ...place, machineIndex: whole, parts },
@@ -170,6 +184,13 @@ const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Services> =
     if (outcome?.status === 'rejected') throw outcome.reason;
     return outcome?.value.facts;
   },
+};
+
+const holdWithLogTopic: typeof holdTopic = {
+  ...holdTopic,
+  name: 'backup-hold-with-log',
+  answer: (services, request, from) =>
+    holdTopic.answer(services, { ...request, holdsLog: true }, from),
 };
 
 /** The response is undefined after the last piece. */
@@ -202,7 +223,9 @@ const freeTopic: Topic<HoldName, void, Services> = {
 
 export const backupTopics: readonly Topic<unknown, unknown, Services>[] = [
   catchUpTopic,
+  locateTopic,
   holdTopic,
+  holdWithLogTopic,
   pieceTopic,
   renewTopic,
   freeTopic,

@@ -42,12 +42,21 @@ interface BackupPlace {
   readonly gaps?: Gaps;
 }
 
-/** A file with the state at `index`, as the state machine's `snapshot()` produced it. */
+/**
+ * The last part of a state that is older than its backup's cut: the entries up to the cut, as runs.
+ * Earlier releases save such a backup, and refuse to restore it.
+ */
+export const entriesPart = 'entries';
+
+/** A file with a state, as the state machine's `snapshot()` produced it. */
 export interface BackupState extends BackupPlace {
   readonly kind: 'state';
   /** The last entry in the state that was applied to the state machine. */
   readonly machineIndex: LogIndex;
   readonly parts: readonly SnapshotPart[];
+  /** Present if the state is older than `index`; the last part then has the entries after it. */
+  readonly baseIndex?: LogIndex;
+  readonly baseTerm?: Term;
 }
 
 /** A file with the committed entries `baseIndex + 1 … index`, as runs. */
@@ -66,6 +75,11 @@ export interface BackupManifest {
   readonly nodeId: NodeId;
   /** Not below the timestamp of any entry that any node acknowledged before the backup began. */
   readonly timestamp: Timestamp;
+  /**
+   * If the backup has a write, it has all that were acknowledged before that one began. Absent if a
+   * member ran a release up to 0.3.0.
+   */
+  readonly consistent?: true;
   /** In ascending order; the system partition, 0, comes first. */
   readonly partitions: readonly BackupPartition[];
 }
@@ -127,6 +141,7 @@ export function decodeManifest(bytes: Uint8Array): BackupManifest {
     clusterId: manifest.text('clusterId'),
     nodeId: manifest.text('nodeId'),
     timestamp: manifest.number('timestamp'),
+    ...(manifest.has('consistent') && { consistent: true }),
     partitions,
   };
 }
@@ -146,19 +161,21 @@ function partitionFrom(value: unknown): BackupPartition {
   };
   if (!isFileName(place.file))
     throw corruptBackup(`its manifest contains the invalid file name "${place.file}"`);
-  if (kind === 'log') {
+  const baseOf = (): Pick<BackupLog, 'baseIndex' | 'baseTerm'> => {
     const baseIndex = fields.number('baseIndex');
     if (baseIndex > place.index)
       throw corruptBackup('its manifest has a log that ends before it begins');
-    return { kind, ...place, baseIndex, baseTerm: fields.number('baseTerm') };
-  }
+    return { baseIndex, baseTerm: fields.number('baseTerm') };
+  };
+  if (kind === 'log') return { kind, ...place, ...baseOf() };
   if (kind !== 'state')
     throw corruptBackup(`its manifest has a partition of the unknown kind "${kind}"`);
   const parts = fields.list('parts').map((part) => {
     const each = fieldsOf(part);
     return { name: each.text('name'), byteLength: each.number('byteLength') };
   });
-  return { kind, ...place, machineIndex: fields.number('machineIndex'), parts };
+  const base = parts.at(-1)?.name === entriesPart && baseOf();
+  return { kind, ...place, machineIndex: fields.number('machineIndex'), parts, ...base };
 }
 
 function gapsFrom(values: readonly unknown[]): Gaps {

@@ -1,0 +1,228 @@
+// Fills the store of one first member of a new cluster. All members get the same logs (bases, terms
+// and entries), with the new members as voters. The genesis record contains the origin of the
+// source: the new cluster gets its own id, and only nodes restored from the same cut can form it.
+// The record is written last, so a node refuses to start from an interrupted restore.
+
+import { assert } from '../../base/assert.ts';
+import { utf8Bytes } from '../../base/bytes.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { indexed, type PartitionMap } from '../../cluster/partition-map.ts';
+import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
+import type { BackupState } from '../../node/shared/formats/backup.ts';
+import {
+  type Gaps,
+  gapEndAfter,
+  movedEntry,
+  storedIndex,
+  withGap,
+} from '../../node/shared/formats/gaps.ts';
+import {
+  clusterIdOf,
+  encodeGenesis,
+  restoredGenesis,
+} from '../../node/shared/formats/genesis-record.ts';
+import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
+import { payloadType } from '../../node/shared/formats/payload.ts';
+import {
+  decodeDescriptor,
+  encodeDescriptor,
+  machinePart,
+  type NamedSnapshot,
+  ownName,
+} from '../../node/shared/formats/snapshot-descriptor.ts';
+import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
+import type { FirstMembers } from '../../node/shared/options.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionWrite, Wal } from '../../ports/wal.ts';
+import {
+  type ConfState,
+  type Entry,
+  EntryKind,
+  emptyConfState,
+  type LogIndex,
+  proposedEntry,
+} from '../../raft/types.ts';
+import { drawNonce } from '../../time/seed.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { checkedContents, decodeChecked, type RestoreSource, type SourceCopy } from './source.ts';
+
+/** Empty entries after a restored state. */
+const emptyEntriesMax = 4_096;
+
+export interface NewMember {
+  readonly wal: Wal;
+  readonly nodeId: NodeId;
+  readonly members: FirstMembers;
+  readonly attempt: number;
+}
+
+interface Target {
+  readonly wal: Wal;
+  readonly confState: ConfState;
+  /** Every log is moved up so that it ends here. */
+  readonly gapEnd: LogIndex;
+}
+
+type State = Pick<BackupState, 'machineIndex' | 'parts'>;
+
+/**
+ * @returns the id of the new cluster
+ * @throws INVALID_OPTION, BACKUP_CORRUPT, WAL_VERSION, errors of the store
+ */
+export async function fillStore(source: RestoreSource, member: NewMember): Promise<string> {
+  const { wal, nodeId, members, attempt } = member;
+  const { origin, copies } = source;
+  for (const copy of copies) checkParts(copy);
+  const system = { ...genesisState(members, 1), map: withoutHistory(source.map) };
+  // Members are restored independently and must get the same seed, so only a cluster of one member
+  // may use the clock.
+  const seed =
+    members.size === 1 ? systemClock.wallMs() : JSON.stringify([origin, system.members, attempt]);
+  const gapEnd = gapEndAfter(copies.map(lastIndexOf), seed);
+  const gapsAfter = (copy: SourceCopy): Gaps =>
+    withGap(copy.gaps, { lastIndex: lastIndexOf(copy), throughIndex: gapEnd });
+  const gaps = new Map(copies.map((copy) => [copy.partitionId, gapsAfter(copy)]));
+  const genesis = restoredGenesis({ record: system, nodeId, nonce: drawNonce(), origin, gaps });
+  const contents = await wal.open();
+  try {
+    if (contents.partitions.length > 0 || contents.meta.size > 0)
+      throw invalidOption('wal', 'already contains data of a node; restore into an empty store');
+    const meta = new Map([[metaKeys.restoring, utf8Bytes(origin)]]);
+    await wal.write({ writes: [], meta, sync: true });
+    const voters = system.members.map(({ replicaId }) => replicaId);
+    const target = { wal, confState: { ...emptyConfState, voters }, gapEnd };
+    await wal.write({
+      writes: await fillLogs(target, source, encodeSystemState(system)),
+      meta: new Map([
+        [metaKeys.restoring, undefined],
+        [metaKeys.genesis, encodeGenesis(genesis)],
+        [metaKeys.nodeId, utf8Bytes(nodeId)],
+        [metaKeys.clockFloor, encodeNumber(source.timestamp)],
+      ]),
+      sync: true,
+    });
+  } finally {
+    await wal.close();
+  }
+  return clusterIdOf(genesis);
+}
+
+/**
+ * The same partitions, ranges and placement as the first map of a cluster. Ids that were used stay
+ * used.
+ */
+function withoutHistory(map: PartitionMap): PartitionMap {
+  const origin = { kind: 'genesis' } as const;
+  const entries = [...map.entries.values()].map((entry) => ({ ...entry, rangeVersion: 0, origin }));
+  return { ...map, ...indexed(entries), version: 0, changes: [], mergedIds: [], sites: [] };
+}
+
+/** The state of a machine with its own store may be ahead of the log. */
+function lastIndexOf({ index, state }: SourceCopy): LogIndex {
+  return Math.max(index, state?.machineIndex ?? 0);
+}
+
+/** @returns the last writes, which must be in one batch with the genesis record */
+async function fillLogs(
+  target: Target,
+  source: RestoreSource,
+  systemBytes: Uint8Array,
+): Promise<PartitionWrite[]> {
+  const { gapEnd } = target;
+  const terms = new Map(source.copies.map((copy) => [copy, copy.baseTerm]));
+  const [system] = source.copies;
+  assert(system?.partitionId === 0, 'partition 0 comes first');
+  // Partition 0 keeps only the partition map: the rest of its state is the old membership.
+  const parts = [{ name: machinePart, byteLength: systemBytes.byteLength }];
+  await fillState(target, system, { machineIndex: 0, parts }, [systemBytes]);
+  for await (const content of checkedContents(source)) {
+    const { copy } = content;
+    const shift = gapEnd - copy.index;
+    if ('entries' in content) {
+      const entries = content.entries.map((entry) =>
+        movedEntry(isNeeded(copy, entry) ? entry : emptyEntry(entry), entry.index + shift),
+      );
+      terms.set(copy, entries.at(-1)?.term ?? 0);
+      await write(target, copy, { entries });
+    } else if (copy.state !== undefined) {
+      await fillState(target, copy, copy.state, content.pieces ?? []);
+    } else {
+      // Only index 0 has term 0.
+      const position = { index: copy.baseIndex + shift, term: Math.max(1, copy.baseTerm) };
+      const base = { ...position, confState: target.confState, data: undefined };
+      await write(target, copy, { base });
+    }
+  }
+  return [...terms].map(([copy, term]) =>
+    writeOf(copy, { hardState: { term, votedFor: undefined, commitIndex: gapEnd } }),
+  );
+}
+
+/**
+ * The new cluster has its own members. And the first start would take a snapshot at each of the
+ * checkpoints, of which a continuous backup may have many.
+ */
+function isNeeded({ state }: SourceCopy, entry: Entry): boolean {
+  if (entry.kind === EntryKind.confChange) return false;
+  if (state === undefined || !hasPayload(entry) || !isSystemType(entry)) return true;
+  return payloadType(entry) !== systemTypes.checkpoint;
+}
+
+async function fillState(
+  target: Target,
+  copy: SourceCopy,
+  state: State,
+  pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): Promise<void> {
+  const { partitionId, gaps, baseIndex, baseTerm: term } = copy;
+  const endIndex = target.gapEnd - (copy.index - baseIndex);
+  // The entries after the last command were the library's own. Empty entries take their place, so
+  // that a feed that has read all commands can continue.
+  const ownCount =
+    partitionId === 0 ? 0 : baseIndex - (storedIndex(gaps, state.machineIndex) ?? baseIndex);
+  const index = endIndex - Math.max(0, Math.min(ownCount, emptyEntriesMax));
+  const name = ownName(partitionId, { index, term });
+  const writer = await target.wal.snapshots.create(name);
+  for await (const piece of pieces) await writer.append(piece);
+  const data = descriptorOf(copy, state, { name, ...(await writer.finish()) });
+  const entries = Array.from({ length: endIndex - index }, (_, at) =>
+    emptyEntry({ index: index + 1 + at, term }),
+  );
+  await write(target, copy, { base: { index, term, confState: target.confState, data }, entries });
+}
+
+/** @throws BACKUP_CORRUPT, WAL_VERSION the state has unknown parts */
+function checkParts(copy: SourceCopy): void {
+  if (copy.state === undefined) return;
+  const byteLength = copy.state.parts.reduce((sum, part) => sum + part.byteLength, 0);
+  descriptorOf(copy, copy.state, { name: 'checked', byteLength, checksum: 0 });
+}
+
+function descriptorOf(copy: SourceCopy, state: State, stored: NamedSnapshot): Uint8Array {
+  const data = encodeDescriptor({ ...state, stored, clock: copy.timestamp });
+  decodeChecked(copy.file, () => decodeDescriptor(data));
+  return data;
+}
+
+function emptyEntry({ index, term }: Pick<Entry, 'index' | 'term'>): Entry {
+  return { ...proposedEntry(EntryKind.normal), index, term };
+}
+
+type Written = Partial<Pick<PartitionWrite, 'hardState' | 'base' | 'entries'>>;
+
+async function write({ wal }: Target, copy: SourceCopy, written: Written): Promise<void> {
+  await wal.write({ writes: [writeOf(copy, written)], meta: new Map(), sync: false });
+}
+
+function writeOf({ partitionId }: SourceCopy, written: Written): PartitionWrite {
+  return {
+    partitionId,
+    hardState: undefined,
+    base: undefined,
+    resetLog: false,
+    entries: [],
+    compactThroughIndex: undefined,
+    ...written,
+  };
+}

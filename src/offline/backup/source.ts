@@ -1,0 +1,104 @@
+// What a restore reads, whether it comes from a single backup or from a continuous one: a map, a
+// copy of each partition, and the entries from each copy to the cut.
+
+import { must } from '../../base/assert.ts';
+import { MalformedBytesError } from '../../base/bytes.ts';
+import type { PartitionMap } from '../../cluster/partition-map.ts';
+import {
+  type BackupState,
+  type ByteSource,
+  corruptBackup,
+} from '../../node/shared/formats/backup.ts';
+import type { Gaps } from '../../node/shared/formats/gaps.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Entry, LogIndex, Term } from '../../raft/types.ts';
+
+/** Size limit of one run of entries. */
+const runBytesMax = 67_108_864;
+
+/** Indexes are stored ones. */
+export interface SourceCopy {
+  readonly partitionId: PartitionId;
+  /** For messages. */
+  readonly file: string;
+  readonly gaps: Gaps;
+  /** The position of the state, after which the entries begin. */
+  readonly baseIndex: LogIndex;
+  readonly baseTerm: Term;
+  /** The last entry. */
+  readonly index: LogIndex;
+  /** Not below the timestamp of any entry in the state. */
+  readonly timestamp: Timestamp;
+  /** Undefined for a partition that has only its log. */
+  readonly state: Pick<BackupState, 'machineIndex' | 'parts'> | undefined;
+}
+
+export type Content =
+  /** Comes first for each partition. `pieces` must be read to its end before the next content. */
+  | { readonly copy: SourceCopy; readonly pieces: AsyncIterable<Uint8Array> | undefined }
+  | { readonly copy: SourceCopy; readonly entries: readonly Entry[] };
+
+export interface RestoreSource {
+  /** Identifies the cut. Only nodes with the same origin form a cluster. */
+  readonly origin: string;
+  readonly timestamp: Timestamp;
+  readonly map: PartitionMap;
+  /** In ascending order. Of partition 0, which comes first, only the position counts. */
+  readonly copies: readonly SourceCopy[];
+  /** The contents of all partitions but 0. @throws BACKUP_CORRUPT */
+  contents(): AsyncIterable<Content>;
+}
+
+/** The contents, with every log checked for holes. @throws BACKUP_CORRUPT */
+export async function* checkedContents(source: RestoreSource): AsyncGenerator<Content, undefined> {
+  const ends = new Map<SourceCopy, Pick<Entry, 'index' | 'term'>>();
+  for await (const content of source.contents()) {
+    const { copy } = content;
+    if ('entries' in content) {
+      const last = must(ends.get(copy), 'a copy comes before its entries');
+      const [first] = content.entries;
+      if (first?.index !== last.index + 1 || first.term < last.term)
+        throw corruptBackup(`${copy.file} has a gap after entry ${last.index}`);
+      const { index, term } = content.entries.at(-1) ?? last;
+      ends.set(copy, { index, term });
+    } else ends.set(copy, { index: copy.baseIndex, term: copy.baseTerm });
+    yield content;
+  }
+  for (const copy of source.copies.slice(1)) {
+    const index = ends.get(copy)?.index;
+    if (index !== copy.index)
+      throw corruptBackup(`${copy.file} ends with entry ${index}, expected ${copy.index}`);
+  }
+}
+
+/** Reads and checks everything. @throws BACKUP_CORRUPT */
+export async function readThrough(source: RestoreSource): Promise<void> {
+  for await (const content of checkedContents(source)) {
+    if ('pieces' in content) for await (const _ of content.pieces ?? []);
+  }
+}
+
+/** The runs in the rest of a stream. @throws BACKUP_CORRUPT */
+export async function* runsIn(bytes: ByteSource, file: string): AsyncGenerator<Entry[], undefined> {
+  for (;;) {
+    const head = await bytes.take(runHeaderBytes);
+    if (head === undefined) return;
+    const { totalBytes } = decodeChecked(file, () => readRunHeader(head));
+    if (totalBytes > runBytesMax)
+      throw corruptBackup(`${file} has a run of ${totalBytes} bytes; the limit is ${runBytesMax}`);
+    const run = Buffer.concat([head, await bytes.need(totalBytes - runHeaderBytes)]);
+    yield decodeChecked(file, () => decodeRun(run));
+  }
+}
+
+/** Decodes data whose checksum was correct. @throws BACKUP_CORRUPT it is malformed */
+export function decodeChecked<Value>(file: string, decode: () => Value): Value {
+  try {
+    return decode();
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw corruptBackup(`${file} cannot be read: ${error.message}`, { file });
+  }
+}
