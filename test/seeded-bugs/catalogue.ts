@@ -2,6 +2,7 @@
 // or ranges, and is found within a few seeds of its profile. `npm run seeded-bugs` applies them to
 // a copy of the sources, one at a time.
 
+import { backupBugs } from './backup-bugs.ts';
 import type { SeededBug } from './bug.ts';
 import { databaseBugs } from './database-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
@@ -594,5 +595,6 @@ export const seededBugs: readonly SeededBug[] = [
 
   ...modelBugs,
   ...skipBugs,
+  ...backupBugs,
   ...databaseBugs,
 ];

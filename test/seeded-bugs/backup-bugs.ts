@@ -1,0 +1,33 @@
+// The seeded bugs in backups, which the models of backups find.
+
+import type { SeededBug } from './bug.ts';
+
+export const backupBugs: readonly SeededBug[] = [
+  {
+    id: 'cut-of-moving-logs',
+    says: 'A cut is taken while leaders go on appending.',
+    profile: 'quick',
+    model: 'backups',
+    seed: 1,
+    places: [
+      { function: 'stoodStill', change: { returns: 'true' } },
+      { function: 'awaitsPause', change: { returns: 'false' } },
+    ],
+  },
+  {
+    id: 'cut-by-stale-leader',
+    says: 'A cut takes the word of a leader that no quorum has confirmed.',
+    profile: 'leases',
+    model: 'backups',
+    seed: 1,
+    places: [{ function: 'isConfirmed', beside: 'findLeads', change: { returns: 'true' } }],
+  },
+  {
+    id: 'cut-with-outdated-map',
+    says: 'A cut does not compare the ranges of the leaders with its map.',
+    profile: 'ranges',
+    model: 'backups',
+    seed: 1,
+    places: [{ function: 'cutAt', change: { condition: 'never', at: 2 } }],
+  },
+];
