@@ -6,7 +6,7 @@ import { sleep } from '../../src/base/sleep.ts';
 import type { BackupPartition } from '../../src/node/shared/formats/backup.ts';
 import { backedUp, opened, piecesOf, restored, textsOf, write } from '../support/backups.ts';
 import { type Counters, counterCluster, counters } from '../support/counter-cluster.ts';
-import { withoutCuts } from '../support/earlier-version.ts';
+import { withoutSkips } from '../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 const partitions = 6;
@@ -83,7 +83,7 @@ test('writes go on by themselves if the node that takes a cut falls silent (slow
 
 test('beside a member of 0.3.0, a backup is made as before, and says that it is no cut', async (t) => {
   await using cluster = nodeCluster();
-  const transport = withoutCuts(cluster.network.transport());
+  const transport = withoutSkips(cluster.network.transport());
   await cluster.drive(
     Promise.all([cluster.begin('a'), cluster.begin('b'), cluster.begin('c', { transport })]),
   );

@@ -28,6 +28,6 @@ export const backupBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'backups',
     seed: 1,
-    places: [{ function: 'cutAt', change: { condition: 'never', at: 2 } }],
+    places: [{ function: 'cutAt', beside: 'takeCut', change: { condition: 'never', at: 2 } }],
   },
 ];

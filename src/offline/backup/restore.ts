@@ -67,7 +67,9 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   const clusterId = await fillStore(source, { wal, nodeId, members, attempt });
   const ids = [...source.map.entries.keys()];
   const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
-  return { clusterId, partitions: unnamed.length || ids.length };
+  const machines = source.map.machines.filter((name) => name !== undefined);
+  const partitions = unnamed.length || ids.length;
+  return { clusterId, partitions, ...(machines.length > 0 && { machines }) };
 }
 
 /** The application's partitions are read twice: to check them here, and to store them. */

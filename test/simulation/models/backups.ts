@@ -19,6 +19,7 @@ const counters = {
 export const model: Model<KeyValueMachine, keyof typeof counters> = {
   profiles: ['quick', 'moments', 'leases', 'idle', 'snapshots', 'ranges', 'elastic', 'images'],
   counters,
+  cluster: (random) => ({ partitions: 2 + random.below(4), clients: 4 }),
   begin(run) {
     const writes: Write[] = [];
     const backUp = async ({ node }: ModelProcess): Promise<void> => {
@@ -32,7 +33,7 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
       ...writing(run, writes),
       async actor(process) {
         for (;;) {
-          await process.sleep(process.random.below(600));
+          await process.sleep(process.random.below(200));
           if (run.isOver) return;
           await backUp(process).catch((error: unknown) => {
             if (!isKommanderError(error) || error.code === 'BACKUP_CORRUPT') throw error;

@@ -135,10 +135,10 @@ function leadOf(services: Services, partition: Partition): Lead | undefined {
   return { term: raft.currentTerm, commitIndex, lastIndex, version, voters, votersOutgoing };
 }
 
-function committedVersion({ cluster }: Services, partition: Partition): number | undefined {
+function committedVersion({ cluster, replicas }: Services, partition: Partition): number | undefined {
   const { id, raft, applying, ranging } = partition;
   if (id === 0)
     return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
   const { version } = ranging.applied;
-  return isAtVersion(partition, version) && !isFenced(partition) ? version : undefined;
+  return isAtVersion(partition, version) && !isFenced(replicas, partition) ? version : undefined;
 }

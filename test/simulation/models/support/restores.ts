@@ -33,7 +33,7 @@ export function writing(run: Run, writes: Write[]): ModelParts<KeyValueMachine> 
     },
     async client(client) {
       // A write right after another one shows a cut that is off by little.
-      for (let count = 0; count < 4; count++) {
+      for (let count = 0; count < 24 && !run.isOver; count++) {
         const id = writes.push({ begunMs: run.nowMs(), appliedMs: Infinity }) - 1;
         const key = run.key(id);
         const data = utf8Bytes(JSON.stringify({ id, key, value: `<${id}>` }));
