@@ -14,7 +14,7 @@ test('a queue cannot be paused while a member has release 0.3.0, even one that i
   const directory = await newDirectory(t);
   const earlier = checkOut(directory, 'e6bd94c');
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
-  const members = [...'abc'].map((id, at) => `${id}=${addresses[at]}`).join();
+  const members = ['a', 'b', 'c'].map((id, at) => `${id}=${addresses[at]}`).join();
   const started: NodeProcess[] = [];
   const start = (at: number, entry?: string): NodeProcess => {
     const id = 'abc'.charAt(at);

@@ -34,7 +34,7 @@ function machine() {
     ask,
     write,
     push: (fields: object = {}) => write<number>('queue.add', { value: '"id":1,', ...fields }),
-    pushMany(count: number, settings: object = {}): void {
+    pushMany: (count: number, settings: object = {}): void => {
       for (let left = count; left > 0; left -= 250)
         write('queue.addAll', {
           jobs: Array(Math.min(left, 250)).fill({ json: '0', ...settings }),
@@ -84,7 +84,7 @@ test('delayed jobs keep a timer when the first of them leaves, and none is left 
   assert.equal(write('queue.promote', { id: first }), true);
   assert.equal(write('queue.promote', { id: first }), false);
   write('queue.fail', { ...take(), error: 'again' });
-  assert.deepEqual([...timers.values()].sort(), [startMs + 1_000, startMs + 5_000]);
+  assert.deepEqual(new Set(timers.values()), new Set([startMs + 1_000, startMs + 5_000]));
   assert.partialDeepStrictEqual(ask('queue.find', { id: 'u' }), {
     item: { id: second },
     state: 'delayed',

@@ -83,8 +83,8 @@ export const pageReaders: {
   // Replicas of earlier releases answer these queries too.
   async schedules(context, request, options) {
     const { entries, next } = pageIn(await ask(context, names, {}, options), request);
-    const { scheduleStatus } = scheduleMethods(context);
-    const found = await Promise.all(entries.map((name) => scheduleStatus(name, options)));
+    const methods = scheduleMethods(context);
+    const found = await Promise.all(entries.map((name) => methods.scheduleStatus(name, options)));
     return { entries: found.filter((each) => each !== undefined), next };
   },
 };
