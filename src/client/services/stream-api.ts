@@ -70,8 +70,8 @@ export type RemoteItem<
 
 export interface RemoteSubscriptions {
   /**
-   * The `publicEvents` of a service, each once and in order for each key, from whichever node is up.
-   * For `from: { query }`, give the query's name as the second type argument too.
+   * The `publicEvents` of a service, each once and in order for each key, from whichever node is
+   * up. For `from: { query }`, give the query's name as the second type argument too.
    *
    * @throws CURSOR_GONE, PERMISSION_DENIED, ROUTE_NOT_FOUND, QUEUE_FULL, TRANSPORT_FAILED
    */

@@ -1,5 +1,5 @@
 // The live queries and subscriptions of a client. A slow reader does not hold up the others: a live
-// query keeps only its latest answer, and a subscription leaves the stream until its items are taken.
+// query keeps only its latest answer, and a subscription leaves the stream until it has caught up.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { OptionTable } from '../../base/option-table.ts';

@@ -1,5 +1,5 @@
-// The one stream of a client, which outlives its connections. A change of its readers is sent to the
-// node that has it. If that fails, or the node does, another connection begins with all of them.
+// The one stream of a client, which outlives its connections. A change of its readers is sent to
+// the node that has it. If that or the node fails, another connection begins with all of them.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { checkedToken } from '../core/arguments.ts';
@@ -28,7 +28,7 @@ const healthyMs = 15_000;
 const moveMs = 1_000;
 /** Milliseconds for the answer to a change. */
 const changeMsMax = 2_000;
-/** A load balancer may need several tries to find the node. Beginning anew costs more readers more. */
+/** A load balancer may need several tries to find the node. They pay if there are many readers. */
 const changeTries = { max: 8, readersForEach: 8 } as const;
 const headers = { 'content-type': 'application/json' };
 

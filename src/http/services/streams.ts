@@ -1,7 +1,6 @@
-// The routes of live queries and subscriptions: the stream of `kommander/client`, and one live query
-// with plain JSON. Each source is admitted like a call.
+// The routes of live queries and subscriptions: the stream of `kommander/client`, and one live
+// query with plain JSON. Each source is admitted like a call.
 
-import { randomUUID } from 'node:crypto';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
 import type { Rule } from '../../base/option-table.ts';
@@ -17,6 +16,7 @@ import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
 import { liveOf } from '../../node/services/events/live.ts';
 import type { InnerOptions } from '../../node/services/events/subscribe-options.ts';
+import { drawNonce } from '../../time/seed.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import { beginnings } from '../../typed/service/pages.ts';
 import type { Caller } from '../caller.ts';
@@ -108,7 +108,7 @@ async function openOrChange(state: ServedStreams, context: HttpContext): Promise
     }
     return jsonAnswer(200, { isChanged });
   }
-  const id = randomUUID();
+  const id = drawNonce();
   const stream = new Stream(state, context, () => state.streams.delete(id));
   state.streams.set(id, stream);
   const answer = stream.answer(`event: open\ndata: ${id}\n\n`, body.byteLength);
@@ -226,15 +226,15 @@ async function admitSubscription(adding: Adding, source: Source, feeder: Feeder)
   const first = name === undefined ? undefined : await admitQuery(service, caller, { name, given });
   const from = name === undefined ? (source.from ?? 'first') : { query: name, input: given };
   let sentCursor: string | undefined;
-  const _onIdle: InnerOptions['_onIdle'] = (cursorNow) => {
+  const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {
       const cursor = cursorNow();
       if (cursor !== sentCursor) void stream.write(noticeText({ id, cursor }), feeder);
       sentCursor = cursor;
     };
-    if (sentCursor === undefined) feeder.onKeepAlive();
+    feeder.onKeepAlive();
   };
-  const options = { key, after, from, timeoutMs, signal: feeder.ending.signal, _onIdle };
+  const options = { key, after, from, timeoutMs, signal: feeder.ending.signal, _onBegun };
   feeder.check = checkOf(service, key);
   return async () => {
     const items = state.node.subscribe(service.machine as never, options as never);

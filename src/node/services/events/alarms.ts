@@ -9,19 +9,14 @@ import {
   piecesOf,
   type SpanRange,
   type Spans,
-  spanAt,
   update,
 } from '../../../base/hash-spans.ts';
-import { nextTurn } from '../../../base/sleep.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Page } from '../../../typed/service/pages.ts';
 import { aborted, waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
-import { Journals } from './journals.ts';
-import { type Sharers, sharedCall } from './sharing.ts';
+import type { Journals } from './journals.ts';
 
 export class Alarms {
   readonly #journals: Journals;
@@ -79,13 +74,9 @@ export class Alarms {
     );
   }
 
-  /**
-   * Rings when the partition has an entry after `index`. A split or merge is an entry too.
-   *
-   * @param position the journal's last one, if entries that add no record are of no interest
-   */
-  ringAfter(range: MachineRange, index: LogIndex, position?: number): void {
-    if (!this.#watched.has(range.partitionId)) void this.#watch(range, index + 1, position);
+  /** Rings when the partition has an entry after `index`. A split or merge is an entry too. */
+  ringAfter(range: MachineRange, index: LogIndex): void {
+    if (!this.#watched.has(range.partitionId)) void this.#watch(range, index + 1);
   }
 
   close(): void {
@@ -94,23 +85,13 @@ export class Alarms {
   }
 
   /** Never rejects. */
-  async #watch(range: MachineRange, nextIndex: LogIndex, position?: number): Promise<void> {
-    const { partitionId, rangeVersion } = range;
+  async #watch(range: MachineRange, index: LogIndex): Promise<void> {
+    const { partitionId } = range;
     const journals = this.#journals;
-    const { access } = journals;
-    const [{ signal }, timeoutMs] = [this.#closing, this.#timeoutMs];
-    let index = nextIndex;
+    const limits = { signal: this.#closing.signal, timeoutMs: this.#timeoutMs };
     this.#watched.add(partitionId);
     try {
-      if (position === undefined)
-        await access.owner.awaitEntry(partitionId, index, { signal, timeoutMs });
-      else {
-        const name = `${partitionId} ${rangeVersion} ${position} ${timeoutMs}`;
-        const end = { range, nextIndex, position, timeoutMs };
-        index = await sharedCall(access.owner, { name, signal }, (all) =>
-          awaitRecord(access, end, all),
-        );
-      }
+      await journals.access.owner.awaitEntry(partitionId, index, limits);
     } catch (error) {
       const isNews = isKommanderError(error, 'ENTRIES_COMPACTED') || !journals.isCurrent(range);
       if (!isNews) this.#failure ??= { error };
@@ -118,34 +99,5 @@ export class Alarms {
     this.#watched.delete(partitionId);
     journals.noteIndex(partitionId, index);
     this.ring(range);
-  }
-}
-
-interface JournalEnd {
-  readonly range: MachineRange;
-  readonly nextIndex: LogIndex;
-  readonly position: number;
-  readonly timeoutMs: number;
-}
-
-/** Waits for an entry. For several subscribers, it pays to look first whether that has a record. */
-async function awaitRecord(
-  access: ServiceAccess,
-  { range, nextIndex, position, timeoutMs }: JournalEnd,
-  sharers: Sharers,
-): Promise<LogIndex> {
-  const limits = { signal: sharers.signal, timeoutMs };
-  const none = evenSpans(0);
-  const input = { range, positions: none, origins: none, from: 'now', isProbe: true };
-  for (let index = nextIndex; ; ) {
-    await access.owner.awaitEntry(range.partitionId, index, limits);
-    if (sharers.waits.size === 1) return index;
-    await nextTurn(access.owner.timing.clock);
-    const journals = new Journals(access, limits);
-    journals.noteIndex(range.partitionId, index);
-    const read = await journals.read<Page>(range, { name: '_page', input }, 'local');
-    if (read === undefined || spanAt(read.value.positions, range.fromHash).value !== position)
-      return index;
-    index = read.index + 1;
   }
 }

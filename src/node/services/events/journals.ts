@@ -13,7 +13,6 @@ import type { WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { ask, type ServiceAccess, versionAt } from '../routing/service-handles.ts';
-import { sharedCall } from './sharing.ts';
 
 export const retryPauseMs = 100;
 
@@ -59,28 +58,19 @@ export class Journals {
 
   /**
    * Runs one of the library's own queries; undefined if the range has changed. A local read does
-   * not wake the partition. With `isShared`, others may get the same value.
+   * not wake the partition.
    */
   async read<Value>(
     range: MachineRange,
-    query: { readonly name: string; readonly input?: unknown; readonly isShared?: boolean },
+    query: { readonly name: string; readonly input?: unknown },
     consistency: 'local' | 'linearizable',
   ): Promise<{ readonly value: Value; readonly index: LogIndex } | undefined> {
     const { access } = this;
     const route = access.keys.routeAt(range.fromHash);
     const call = this.#callOf(query.name, query.input);
-    const { partitionId, rangeVersion } = range;
-    const knownIndex = this.#knownIndexes.get(partitionId) ?? 0;
-    const asking = (limits: Pick<WaitOptions, 'signal'>) =>
-      this.patiently((rest) => ask(access, route, call, { ...rest, consistency }), limits.signal);
-    const { timeoutMs, signal } = this.#limits;
-    const name =
-      query.isShared &&
-      consistency === 'local' &&
-      JSON.stringify([partitionId, rangeVersion, knownIndex, timeoutMs, query]);
-    const { answer, index } = await (name
-      ? sharedCall(access.owner, { name, signal }, asking)
-      : asking(this.#limits));
+    const { answer, index } = await this.patiently((limits) =>
+      ask(access, route, call, { ...limits, consistency }),
+    );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
       return await this.read(range, query, 'linearizable');
@@ -124,10 +114,8 @@ export class Journals {
   }
 
   /** Ends early when the node closes. @throws ABORTED */
-  async pause(
-    delayMs: number,
-    signal: AbortSignal | undefined = this.#limits.signal,
-  ): Promise<void> {
+  async pause(delayMs: number): Promise<void> {
+    const { signal } = this.#limits;
     const { timing, onClose } = this.access.owner;
     let wake = (): void => {};
     const timer = timing.clock.setTimer(delayMs, () => wake());
@@ -162,22 +150,20 @@ export class Journals {
   }
 
   /** Repeats a call while its errors may pass, until the timeout. */
-  async patiently<Result>(
-    attempt: (limits: WaitOptions) => Promise<Result>,
-    signal: AbortSignal | undefined = this.#limits.signal,
-  ): Promise<Result> {
+  async patiently<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
+    const { signal } = this.#limits;
     const deadlineMs = clock.monotonicMs() + this.#limits.timeoutMs;
     for (;;) {
       const restMs = Math.max(1, Math.floor(deadlineMs - clock.monotonicMs()));
       try {
-        return await attempt({ timeoutMs: Math.min(attemptMs, restMs), ...(signal && { signal }) });
+        return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
       } catch (error) {
         const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
         if (!mayPass || signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs)
           throw error;
       }
-      await this.pause(retryPauseMs, signal);
+      await this.pause(retryPauseMs);
     }
   }
 }

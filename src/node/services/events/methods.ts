@@ -10,9 +10,9 @@ import { accessTo } from '../routing/service-handles.ts';
 import type { Owner } from '../routing/typed-handles.ts';
 import { consume, type Work } from './consuming.ts';
 import { listFailed, settleFailed } from './failed-events.ts';
+import { itemsOf } from './following.ts';
 import { Journals } from './journals.ts';
 import { consumeSettings, subscriptionSettings } from './subscribe-options.ts';
-import { itemsOf } from './subscription.ts';
 
 /** @param ownerOf is not called before the node is complete */
 export function eventMethods(ownerOf: () => Owner): EventMethods {

@@ -1,65 +1,152 @@
-// Lets the subscriptions of a node that are at the same place make one call instead of one each.
+// Lets the subscriptions of a node that are at the same place read each page once. A subscriber
+// that falls behind goes on alone, and joins others again wherever it meets them.
 
-import { nextTurn } from '../../../base/sleep.ts';
+import type { Spans } from '../../../base/hash-spans.ts';
+import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { Wait } from '../../shared/index.ts';
-import { waited } from '../../shared/index.ts';
-import type { Owner } from '../routing/typed-handles.ts';
+import { aborted, waited } from '../../shared/index.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+import { contentOf } from './items.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
 
-/** Those who wait for one call. */
-export interface Sharers {
-  readonly waits: ReadonlySet<unknown>;
-  /** Fires when none is left. */
-  readonly signal: AbortSignal;
+/** Where a subscription stands. */
+export interface Place {
+  /** Equal for subscriptions that will get the same items, and the same errors. */
+  readonly name: string;
+  readonly cursor: string;
+  readonly unbound: Spans;
 }
 
-interface SharedCall<Result> {
-  readonly waits: Set<Wait<Result>>;
-  readonly ending: AbortController;
-  done?: { readonly result: Result };
+/** A record for a subscriber, and the cursor that includes it. */
+export interface PlacedRecord {
+  readonly record: JournalRecord;
+  readonly id: string;
+  readonly cursor: string;
 }
 
-const callsByOwner = new WeakMap<Owner, Map<string, SharedCall<never>>>();
+/** The records of one page, and the place after them. */
+export interface Step {
+  readonly records: readonly PlacedRecord[];
+  readonly place: Place;
+}
 
-/**
- * The result of `call`, or of the one of the same name that is under way or has ended in this turn.
- * Nobody may change the result.
- *
- * @throws ABORTED, and what `call` throws
- */
-export async function sharedCall<Result>(
-  owner: Owner,
-  { name, signal }: { readonly name: string; readonly signal: AbortSignal | undefined },
-  call: (sharers: Sharers) => Promise<Result>,
-): Promise<Result> {
-  if (!callsByOwner.has(owner)) callsByOwner.set(owner, new Map());
-  const calls = callsByOwner.get(owner) as Map<string, SharedCall<Result>>;
-  const known = calls.get(name);
-  if (known?.done !== undefined && !signal?.aborted) return known.done.result;
-  const shared = known ?? { waits: new Set(), ending: new AbortController() };
-  const { waits, ending } = shared;
-  const forget = (): boolean => calls.get(name) === shared && calls.delete(name);
-  const run = async (): Promise<void> => {
-    calls.set(name, shared);
-    try {
-      const result = await call({ waits, signal: ending.signal });
-      shared.done = { result };
-      for (const wait of waits) wait.succeed(result);
-      // A local read ends before the next subscriber has had its turn.
-      await nextTurn(owner.timing.clock);
-    } catch (error) {
-      for (const wait of waits) wait.fail(error as Error);
-    }
-    forget();
-  };
-  let own: Wait<Result> | undefined;
+/** Reads from a place on. It passes on what `cursorNow` is to be from then on. */
+export type Steps = (
+  place: Place,
+  signal: AbortSignal,
+  onWait: (cursorNow: (() => string) | undefined) => void,
+) => AsyncGenerator<Step, never>;
+
+const readingsByAccess = new WeakMap<ServiceAccess, Map<string, Reading>>();
+
+export async function* sharedItems(
+  access: ServiceAccess,
+  { limits: { signal }, onBegun }: Pick<SubscriptionSettings, 'limits' | 'onBegun'>,
+  first: Place,
+  steps: Steps,
+): AsyncGenerator<object, never> {
+  const readings = readingsByAccess.get(access) ?? new Map<string, Reading>();
+  readingsByAccess.set(access, readings);
+  let [place, cursor] = [first, first.cursor];
+  let held: Reading | undefined;
+  let isWaiting = false;
+  onBegun?.(() => (isWaiting && held?.name === place.name && held.cursorNow?.()) || cursor);
   try {
-    return await waited<Result>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
-      own = wait;
-      waits.add(wait);
-      if (known === undefined) void run();
+    for (;;) {
+      const found = readings.get(place.name);
+      const reading = found ?? new Reading(readings, place, steps);
+      // While nobody has asked it, a reading may have met an error that is long over.
+      const isDoubtful = found !== undefined && found !== held && !found.isAsked;
+      reading.hold();
+      held?.release();
+      held = reading;
+      let step: Step;
+      try {
+        isWaiting = true;
+        step = await reading.next(signal);
+      } catch (error) {
+        if (isDoubtful && !signal?.aborted) continue;
+        throw error;
+      }
+      isWaiting = false;
+      for (const placed of step.records) {
+        if (signal?.aborted) throw aborted(signal, false);
+        cursor = placed.cursor;
+        yield Object.assign(contentOf(placed.record, placed.id), { cursor });
+      }
+      place = step.place;
+      cursor = place.cursor;
+    }
+  } finally {
+    held?.release();
+  }
+}
+
+/** Reads the next page when a subscriber asks, and gives it to all who have asked by then. */
+class Reading {
+  /** That of its place. */
+  name: string;
+  isAsked = false;
+  cursorNow: (() => string) | undefined;
+  readonly #readings: Map<string, Reading>;
+  readonly #steps: AsyncGenerator<Step, unknown>;
+  readonly #ending = new AbortController();
+  readonly #waits = new Set<Wait<Step>>();
+  #holderCount = 0;
+
+  constructor(readings: Map<string, Reading>, place: Place, steps: Steps) {
+    this.name = place.name;
+    this.#readings = readings.set(place.name, this);
+    this.#steps = steps(place, this.#ending.signal, (cursorNow) => {
+      this.cursorNow = cursorNow;
     });
-  } catch (error) {
-    if (own !== undefined && waits.delete(own) && waits.size === 0 && forget()) ending.abort();
-    throw error;
+  }
+
+  hold(): void {
+    this.#holderCount += 1;
+  }
+
+  release(): void {
+    if (--this.#holderCount > 0) return;
+    this.#leavePlace();
+    this.#ending.abort();
+    void this.#steps.return(undefined);
+  }
+
+  /** @throws ABORTED, and what the reading throws */
+  async next(signal: AbortSignal | undefined): Promise<Step> {
+    let own: Wait<Step> | undefined;
+    try {
+      return await waited<Step>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+        own = wait;
+        this.#waits.add(wait);
+        if (!this.isAsked) void this.#read();
+      });
+    } finally {
+      if (own !== undefined) this.#waits.delete(own);
+    }
+  }
+
+  /** Never rejects. */
+  async #read(): Promise<void> {
+    this.isAsked = true;
+    try {
+      let step: Step;
+      do step = (await this.#steps.next()).value as Step;
+      while (step.records.length === 0 && step.place.name === this.name);
+      this.#leavePlace();
+      this.name = step.place.name;
+      const isKept = this.#holderCount > 0 && !this.#readings.has(this.name);
+      if (isKept) this.#readings.set(this.name, this);
+      for (const wait of this.#waits) wait.succeed(step);
+    } catch (error) {
+      this.#leavePlace();
+      for (const wait of this.#waits) wait.fail(error as Error);
+    }
+    this.isAsked = false;
+  }
+
+  #leavePlace(): void {
+    if (this.#readings.get(this.name) === this) this.#readings.delete(this.name);
   }
 }

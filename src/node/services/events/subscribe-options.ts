@@ -28,7 +28,7 @@ const defaultLeaseMs = 30_000;
 export interface SubscriptionSettings {
   readonly cursor: Cursor;
   readonly key: string | undefined;
-  readonly onIdle: InnerOptions['_onIdle'];
+  readonly onBegun: InnerOptions['_onBegun'];
   readonly from: Beginning;
   /** The query whose answers come first. */
   readonly state: Call | undefined;
@@ -43,10 +43,10 @@ export interface SubscriptionSettings {
 /** The options of a subscription with the one that only the port passes. */
 export interface InnerOptions extends SubscribeOptions {
   /**
-   * Called when the subscription has begun, and whenever it has no item. Until the next item, the
-   * function gives a cursor that also passes the records which are not for this subscription.
+   * Called once, after any `state` items. Between two turns, the function gives a cursor for the
+   * items so far, which also passes the records that are not for this subscription.
    */
-  readonly _onIdle?: ((cursorNow: () => string) => void) | undefined;
+  readonly _onBegun?: ((cursorNow: () => string) => void) | undefined;
 }
 
 export interface WorkSettings {
@@ -120,8 +120,8 @@ export async function subscriptionSettings(
   given: InnerOptions | undefined,
 ): Promise<SubscriptionSettings> {
   const scope = { owner: 'a subscription' };
-  const onIdle = given?._onIdle;
-  const own = onIdle === undefined ? table : { ...table, _onIdle: consumeTable.onError };
+  const onBegun = given?._onBegun;
+  const own = onBegun === undefined ? table : { ...table, _onBegun: consumeTable.onError };
   const options = settingsOf<SubscribeOptions>(
     own as never,
     checkedOptions(given as ConsumeOptions),
@@ -153,7 +153,7 @@ export async function subscriptionSettings(
   return {
     cursor,
     key,
-    onIdle,
+    onBegun,
     from: isFromState ? 'now' : from,
     state: isFromState ? await stateCall(versions, from, key) : undefined,
     refusals,

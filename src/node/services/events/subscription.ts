@@ -15,17 +15,14 @@ import {
   spanAt,
   update,
 } from '../../../base/hash-spans.ts';
-import { nextTurn } from '../../../base/sleep.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Answer } from '../../../typed/service/answering.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { cursorGone } from '../../../typed/service/consumers.ts';
-import { hashRange } from '../../../typed/service/deliveries.ts';
 import type { Call } from '../../../typed/service/formats.ts';
 import { passLeaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
-import type { WaitOptions } from '../../shared/index.ts';
-import { aborted, waited } from '../../shared/index.ts';
+import { aborted } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-handles.ts';
 import { Alarms } from './alarms.ts';
@@ -33,8 +30,8 @@ import { configure } from './configuring.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
 import { contentOf, placeOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
+import type { PlacedRecord } from './sharing.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
-import { type Watch, type Watching, watchFor } from './watches.ts';
 
 /** A named consumer acknowledges at least this often, between two items. */
 const turnMsMax = 1_000;
@@ -54,107 +51,6 @@ export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
 export interface ReadPage extends Page {
   readonly range: MachineRange;
   readonly index: LogIndex;
-}
-
-/** As `EventMethods.subscribe`. */
-export async function* itemsOf(
-  access: ServiceAccess,
-  settings: SubscriptionSettings,
-  runner: string,
-): AsyncGenerator<object, void> {
-  const { key } = settings;
-  const own = key === undefined ? access : narrowed(access, key);
-  const subscription = subscriptionOf(own, settings, runner);
-  const { alarms } = subscription;
-  try {
-    await begin(subscription, { needsUpgrade: false });
-    if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
-    if (key !== undefined) return yield* keyItems(subscription, access, key);
-    const cursorNow = (): string => formatCursor(subscription.cursor);
-    for (;;) {
-      settings.onIdle?.(cursorNow);
-      const range = await alarms.next(settings.limits.signal);
-      // Local answers never wait, and many of them in a row would block the node.
-      await nextTurn(access.owner.timing.clock);
-      const page = yield* turnItems(subscription, range);
-      // A consumer waits for the claims of others too.
-      const position = page && settings.consumer === undefined ? page.through : undefined;
-      if (page?.isLast) alarms.ringAfter(range, page.index, position);
-      else if (page !== undefined) alarms.ring(range);
-    }
-  } finally {
-    alarms.close();
-  }
-}
-
-/** The service as if its only partition had only the hash of this key. */
-function narrowed(access: ServiceAccess, key: string): ServiceAccess {
-  const { keys } = access;
-  const own = hashRange(keys.hashOf(key));
-  const ranges = (): MachineRange[] =>
-    keys
-      .ranges()
-      .filter(({ fromHash, endHash }) => fromHash <= own.fromHash && own.fromHash < endHash)
-      .map((range) => ({ ...range, ...own }));
-  return { ...access, keys: { ...keys, ranges } };
-}
-
-/**
- * Reads only after a command of the key. Meanwhile the cursor follows the watch, so the records of
- * other keys are never read, and may be dropped.
- */
-async function* keyItems(
-  subscription: Subscription,
-  whole: ServiceAccess,
-  key: string,
-): AsyncGenerator<object, void> {
-  const { access, journals, cursor, limits, onIdle } = subscription;
-  const hashes = hashRange(access.keys.hashOf(key));
-  let watching: Watching | undefined;
-  /** The watch as it was before the change that has ended the wait. */
-  let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
-  let wake = (): void => {};
-  const watchNow = (): Watch => must(watching?.watches[0], 'a key has an owner');
-  const onChange = (): void => {
-    const { range, index, position, localPosition } = watchNow();
-    journals.noteIndex(range.partitionId, index);
-    ended = { range, position, localPosition };
-    wake();
-  };
-  const watchAnew = async (rest: WaitOptions): Promise<void> => {
-    watching?.cancel();
-    ended = undefined;
-    watching = watchFor(whole, { key, isExact: true, onChange });
-    await watching.begun(rest);
-  };
-  const passOthers = (): Cursor => {
-    advance(cursor.positions, hashes, (ended ?? watchNow()).position);
-    return cursor;
-  };
-  try {
-    for (let before: typeof ended; ; before = ended) {
-      onIdle?.(() => formatCursor(cursor));
-      await journals.patiently(watchAnew);
-      journals.noteIndex(watchNow().range.partitionId, watchNow().index);
-      for (let page: ReadPage | undefined; !page?.isLast; ) {
-        await nextTurn(access.owner.timing.clock);
-        const range = must(access.keys.ranges()[0], 'a key has an owner');
-        const isSame =
-          before?.range.partitionId === range.partitionId &&
-          before.range.rangeVersion === range.rangeVersion;
-        const ahead = isSame ? evenSpans(before?.localPosition ?? 0) : undefined;
-        page = yield* turnItems(subscription, range, ahead);
-      }
-      onIdle?.(() => formatCursor(passOthers()));
-      await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
-        wake = () => wait.succeed();
-        if (ended !== undefined) wake();
-      });
-      passOthers();
-    }
-  } finally {
-    watching?.cancel();
-  }
 }
 
 /** Its `alarms` must be closed. */
@@ -244,13 +140,13 @@ export async function readPage(
   kind: 'probe' | 'records',
   ahead?: Spans,
 ): Promise<ReadPage | undefined> {
-  const { journals, consumer, cursor, from, onIdle } = subscription;
+  const { journals, consumer, cursor, from, onBegun } = subscription;
   const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
-  const query = { name: '_page', input, isShared: consumer === undefined };
+  const query = { name: '_page', input };
   // The present must include every write that was acknowledged before. A caller of the port must
   // learn at once of a node that is cut off, and turn to another.
   const isPresent =
-    kind === 'probe' && (onIdle !== undefined || (from === 'now' && !hasBegun(cursor, range)));
+    kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasBegun(cursor, range)));
   let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
   const isOdd = (page: Page | Loss): boolean =>
     typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
@@ -264,13 +160,16 @@ export async function readPage(
   return { ...page, range, index };
 }
 
-function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
+export function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
   overlay(cursor.positions, page.range, page.positions);
   overlay(cursor.origins, page.range, page.origins);
 }
 
 /** One item for each partition that has no position yet. */
-async function* stateItems(subscription: Subscription, call: Call): AsyncGenerator<object, void> {
+export async function* stateItems(
+  subscription: Subscription,
+  call: Call,
+): AsyncGenerator<object, void> {
   const { access, journals } = subscription;
   const isUntouched = (range: SpanRange): boolean =>
     piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
@@ -296,40 +195,39 @@ async function* stateItems(subscription: Subscription, call: Call): AsyncGenerat
   }
 }
 
-/** The items of one page of a partition. @returns the page, if all its items were given */
-async function* turnItems(
+/** The items of one page of a partition, for a consumer or hold. */
+export async function* turnItems(
   subscription: Subscription,
   range: MachineRange,
-  ahead?: Spans,
-): AsyncGenerator<object, ReadPage | undefined> {
+): AsyncGenerator<object, void> {
   const { access, alarms, consumer, hold, cursor, limits } = subscription;
   const { clock } = access.owner.timing;
-  let page = await readPage(subscription, range, 'records', ahead);
+  let page = await readPage(subscription, range, 'records');
   const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
   if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
   else if (page === undefined) alarms.ring(range);
-  if (page === undefined) return undefined;
+  if (page === undefined) return;
   adopt(subscription, page);
   update(subscription.unbound, range, () => 0);
-  const name = consumer ?? hold;
+  const name = must(consumer ?? hold, 'other subscriptions share their pages');
   // The turn begins after the claim, or slow writes would leave it time for only one item.
   const endMs = consumer === undefined ? Infinity : clock.monotonicMs() + turnMsOf(subscription);
   let [done, isEnding] = [page.positions, true];
   try {
-    for (const item of pageItems(subscription, page)) {
+    for (const placed of pageRecords(subscription, page)) {
       if (limits.signal?.aborted) throw aborted(limits.signal, false);
-      yield item;
-      if (name !== undefined) done = only(cursor.positions, range);
+      yield { ...contentOf(placed.record, placed.id), cursor: placed.cursor };
+      done = only(cursor.positions, range);
       if (clock.monotonicMs() < endMs) continue;
       isEnding = false;
-      alarms.ring(range);
-      return undefined;
+      return alarms.ring(range);
     }
-    if (name !== undefined) [done, isEnding] = [only(cursor.positions, range), false];
-    return page;
+    [done, isEnding] = [only(cursor.positions, range), false];
+    if (page.isLast) alarms.ringAfter(range, page.index);
+    else alarms.ring(range);
   } finally {
-    const isFurther = name && JSON.stringify(done) !== JSON.stringify(page.positions);
-    if (name !== undefined && (isClaimed || isFurther))
+    const isFurther = JSON.stringify(done) !== JSON.stringify(page.positions);
+    if (isClaimed || isFurther)
       await acknowledge(subscription, { name, range, positions: done, isEnding });
   }
 }
@@ -400,11 +298,11 @@ async function acknowledge({ journals, runner }: Subscription, progress: Progres
   await (isEnding ? journals.reportOnce(range, step) : journals.report(range, step));
 }
 
-/** Moves the cursor to each item before it gives that item, and then to the end of the page. */
-function* pageItems(
+/** Moves the cursor to each record before it gives that one, and then to the end of the page. */
+export function* pageRecords(
   { access, cursor, key }: Subscription,
   page: ReadPage,
-): Generator<object, void> {
+): Generator<PlacedRecord, void> {
   const { positions } = cursor;
   const { range, records } = page;
   const pass = (hashes: SpanRange, position: number): void => {
@@ -419,7 +317,7 @@ function* pageItems(
     const isShared = records[at + 1]?.position === position;
     pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
     if (!isNew || (key !== undefined && record.key !== key)) continue;
-    yield { ...contentOf(record, id), cursor: formatCursor(cursor) };
+    yield { record, id, cursor: formatCursor(cursor) };
   }
   pass(range, page.through);
 }
