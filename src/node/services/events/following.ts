@@ -1,0 +1,166 @@
+// How a subscription goes on once it has begun: with a name, on its own; without one, in steps that
+// it shares with others, for all keys or for one.
+
+import { must } from '../../../base/assert.ts';
+import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
+import { nextTurn } from '../../../base/sleep.ts';
+import { hashRange } from '../../../typed/service/deliveries.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import { waited } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
+import { type Place, type Step, type Steps, sharedItems } from './sharing.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+import {
+  adopt,
+  begin,
+  pageRecords,
+  type ReadPage,
+  readPage,
+  type Subscription,
+  stateItems,
+  subscriptionOf,
+  turnItems,
+} from './subscription.ts';
+import { type Watch, type Watching, watchFor } from './watches.ts';
+
+/** As `EventMethods.subscribe`. */
+export async function* itemsOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): AsyncGenerator<object, void> {
+  const { key, limits } = settings;
+  const own = key === undefined ? access : narrowed(access, key);
+  const subscription = subscriptionOf(own, settings, runner);
+  const { alarms } = subscription;
+  const steps: Steps = (place, signal, onWait) => {
+    const given = { ...settings, cursor: parseCursor(place.cursor), limits: { ...limits, signal } };
+    const shared = { ...subscriptionOf(own, given, runner), unbound: [...place.unbound] };
+    return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
+  };
+  try {
+    await begin(subscription, { needsUpgrade: false });
+    if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
+    if ((settings.consumer ?? settings.hold) === undefined)
+      return yield* sharedItems(access, settings, placeOf(subscription), steps);
+    for (;;) yield* turnItems(subscription, await nextRange(subscription));
+  } finally {
+    alarms.close();
+  }
+}
+
+/** The service as if its only partition had only the hash of this key. */
+function narrowed(access: ServiceAccess, key: string): ServiceAccess {
+  const { keys } = access;
+  const own = hashRange(keys.hashOf(key));
+  const ranges = (): MachineRange[] =>
+    keys
+      .ranges()
+      .filter(({ fromHash, endHash }) => fromHash <= own.fromHash && own.fromHash < endHash)
+      .map((range) => ({ ...range, ...own }));
+  return { ...access, keys: { ...keys, ranges } };
+}
+
+async function nextRange({ access, alarms, limits }: Subscription): Promise<MachineRange> {
+  const range = await alarms.next(limits.signal);
+  // Local answers never wait, and many of them in a row would block the node.
+  await nextTurn(access.owner.timing.clock);
+  return range;
+}
+
+function placeOf(subscription: Subscription): Place {
+  const { key, refusals, from, limits, unbound } = subscription;
+  const cursor = formatCursor(subscription.cursor);
+  const beginning = unbound.some(({ value }) => value > 0) && [from, unbound];
+  const name = JSON.stringify([key, refusals, limits.timeoutMs, cursor, beginning]);
+  return { name, cursor, unbound: [...unbound] };
+}
+
+function stepOver(subscription: Subscription, page: ReadPage): Step {
+  adopt(subscription, page);
+  update(subscription.unbound, page.range, () => 0);
+  return { records: [...pageRecords(subscription, page)], place: placeOf(subscription) };
+}
+
+async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never> {
+  const { alarms } = subscription;
+  try {
+    for (;;) {
+      const range = await nextRange(subscription);
+      const page = await readPage(subscription, range, 'records');
+      if (page?.isLast) alarms.ringAfter(range, page.index);
+      else alarms.ring(range);
+      if (page !== undefined) yield stepOver(subscription, page);
+    }
+  } finally {
+    alarms.close();
+  }
+}
+
+/**
+ * Reads only after a command of the key. Meanwhile the cursor follows the watch, so the records of
+ * other keys are never read, and may be dropped.
+ */
+async function* keySteps(
+  subscription: Subscription,
+  {
+    access: whole,
+    key,
+    onWait,
+  }: {
+    readonly access: ServiceAccess;
+    readonly key: string;
+    readonly onWait: Parameters<Steps>[2];
+  },
+): AsyncGenerator<Step, never> {
+  const { access, journals, cursor, limits } = subscription;
+  const hashes = hashRange(access.keys.hashOf(key));
+  let watching: Watching | undefined;
+  /** The watch as it was before the change that has ended the wait. */
+  let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
+  let wake = (): void => {};
+  const watchNow = (): Watch => must(watching?.watches[0], 'a key has an owner');
+  const onChange = (): void => {
+    const { range, index, position, localPosition } = watchNow();
+    journals.noteIndex(range.partitionId, index);
+    ended = { range, position, localPosition };
+    wake();
+  };
+  const watchAnew = async (rest: WaitOptions): Promise<void> => {
+    watching?.cancel();
+    ended = undefined;
+    watching = watchFor(whole, { key, isExact: true, onChange });
+    await watching.begun(rest);
+  };
+  const passOthers = (): Cursor => {
+    advance(cursor.positions, hashes, (ended ?? watchNow()).position);
+    return cursor;
+  };
+  try {
+    for (let before: typeof ended; ; before = ended) {
+      await journals.patiently(watchAnew);
+      journals.noteIndex(watchNow().range.partitionId, watchNow().index);
+      for (let page: ReadPage | undefined; !page?.isLast; ) {
+        await nextTurn(access.owner.timing.clock);
+        const range = must(access.keys.ranges()[0], 'a key has an owner');
+        const isSame =
+          before?.range.partitionId === range.partitionId &&
+          before.range.rangeVersion === range.rangeVersion;
+        const ahead = isSame ? evenSpans(before?.localPosition ?? 0) : undefined;
+        page = await readPage(subscription, range, 'records', ahead);
+        if (page !== undefined) yield stepOver(subscription, page);
+      }
+      onWait(() => formatCursor(passOthers()));
+      await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
+        wake = () => wait.succeed();
+        if (ended !== undefined) wake();
+      });
+      onWait(undefined);
+      passOthers();
+    }
+  } finally {
+    watching?.cancel();
+  }
+}
