@@ -12,8 +12,10 @@ import { sized } from '../support/test-size.ts';
 import type { Model } from './models/support/model.ts';
 import { modelProof } from './models/support/play.ts';
 
+const slowNames = ['databases', 'given-up'];
+
 for (const name of modelNames) {
-  test(`the model ${name} holds among faults${name === 'databases' ? ' (slow)' : ''}`, async () => {
+  test(`the model ${name} holds among faults${slowNames.includes(name) ? ' (slow)' : ''}`, async () => {
     const model = await loadModel(name);
     const counters = Object.keys(model.counters);
     let missing = sized(counters.slice(0, 1), counters);
