@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type CommandContext, defineMachine } from '../../src/index.ts';
+import { type CommandContext, defineMachine, isKommanderError } from '../../src/index.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 
@@ -58,7 +58,7 @@ test('a failure of all replicas is COMMAND_FAILED, and that of one is an unknown
   await using cluster = await opened('a');
   const failureOf = async (name: 'typo' | 'payOrRefuse'): Promise<unknown[]> => {
     const error = await cluster.driveFailure(cluster.handle.replicate({ name, input: undefined }));
-    return [error.code, error.mayHaveCommitted];
+    return [error.code, isKommanderError(error) && error.mayHaveCommitted];
   };
   await cluster.crash('b');
   assert.deepEqual(await failureOf('typo'), ['COMMAND_FAILED', true]);
