@@ -31,10 +31,9 @@ function losingFetch(bodies: string[]): (url: string, init: RequestInit) => Prom
   };
 }
 
-/** A program with the types that `openapi-typescript` has generated. */
+/** A program with the types that `openapi-typescript` has generated, which precede it. */
 const generatedClient = `
 import createClient from 'openapi-fetch';
-import type { paths } from './api.ts';
 
 const client = createClient<paths>({ baseUrl: 'URL' });
 const params = { header: { 'Idempotency-Key': 'generated' } };
@@ -63,10 +62,10 @@ test('three processes that serve a file', async (t) => {
       const redocly = path.join(root, 'node_modules/.bin/redocly');
       await run(process.execPath, [redocly, 'lint', 'api.json'], options);
       const generator = installedCommand('openapi-typescript', '7.13.0', 'typescript@5.9.3');
-      await run(process.execPath, [generator, 'api.json', '-o', 'api.ts'], options);
+      const { stdout: types } = await run(process.execPath, [generator, 'api.json'], options);
       await writeFile(
         path.join(directory, 'main.ts'),
-        generatedClient.replace('URL', urls[1] ?? ''),
+        types + generatedClient.replace('URL', urls[1] ?? ''),
       );
       const strict = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext main.ts';
       assert.equal(complaintsOfCompiler(directory, strict.split(' ')), '');
@@ -87,7 +86,7 @@ test('three processes that serve a file', async (t) => {
           const show = `show${at}`;
           while (restCount-- > 0) {
             const expected = (counts[at] ?? 0) + 1;
-            // Calls that a group leaves out, and calls with keys of their own, are among the others.
+            // Among the calls are some that a group leaves out, and some with keys of their own.
             if (at === 0)
               await assert.rejects(service.book({ show, seats: 13 }), ({ code }) =>
                 ['PERMISSION_DENIED', 'OUTCOME_UNKNOWN'].includes(code),

@@ -165,7 +165,8 @@ async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
   joinAll(batch.server);
   if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
   batch.members = batch.members.filter(isWaiting);
-  const isWorthwhile = batch.members.length > 1 || batch.members[0]?.operation.op === 'group';
+  const op = batch.members[0]?.operation.op;
+  const isWorthwhile = batch.members.length > 1 || op === 'group' || op === 'commands';
   const failure = isWorthwhile ? await exchange(batcher, batch) : undefined;
   for (const member of batch.members) settle(member, failure);
 }
