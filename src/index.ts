@@ -249,6 +249,11 @@ export {
   type Refusal,
 } from './typed/commands/operations.ts';
 export { type Schema, unchecked } from './typed/commands/schema.ts';
-export type { CommandEntry, JournalBounds, MachineDefinition } from './typed/definition.ts';
+export type {
+  CommandEntry,
+  JournalBounds,
+  MachineDefinition,
+  PublicCall,
+} from './typed/definition.ts';
 export { defineMachine, type Machine, type TypedMachine } from './typed/machine.ts';
 export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';
