@@ -361,6 +361,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The backup is damaged or incomplete; `details` says where. Use another one, or copy it again.',
   ),
+  BACKUP_STORE_FAILED: entry(
+    true,
+    false,
+    'The store of a continuous backup has refused a call, or has not answered. Check that it can be reached, and has room.',
+  ),
   EVIDENCE_MALFORMED: entry(
     false,
     false,

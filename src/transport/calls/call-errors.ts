@@ -77,6 +77,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   MALFORMED_COMMAND: Code.InvalidArgument,
   SNAPSHOT_CORRUPT: Code.DataLoss,
   BACKUP_CORRUPT: Code.DataLoss,
+  BACKUP_STORE_FAILED: Code.Unavailable,
   EVIDENCE_MALFORMED: Code.InvalidArgument,
   REPAIR_REFUSED: Code.FailedPrecondition,
   NOT_AUTHENTICATED: Code.Unauthenticated,
