@@ -1,0 +1,75 @@
+// Where a continuous backup keeps its objects: a bucket, a directory, or a store of your own. An
+// object is written once, and never changed (docs/internals/backups.md#objects).
+
+import { type OptionTable, timerMsMax } from '../base/option-table.ts';
+import { isObject } from '../base/plain-object.ts';
+
+export interface StoreCall {
+  /** The caller no longer waits. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * A name has up to 200 of the characters `a-z`, `0-9`, `-` and `/`, with something between any two
+ * slashes. Every call sees what earlier calls have done, in any process. A call that rejects may
+ * have had its effect; the caller repeats it.
+ */
+export interface BackupStore {
+  /**
+   * Stores an object of up to 64 MiB, whole or not at all, and durably. Of several calls with one
+   * name, only one has an effect.
+   *
+   * @returns false if the name was taken, which an earlier attempt of this call may have done
+   */
+  putIfAbsent(name: string, bytes: Uint8Array, call: StoreCall): Promise<boolean>;
+  /** The pieces belong to the caller. @returns undefined if there is no such object */
+  get(name: string, call: StoreCall): Promise<AsyncIterable<Uint8Array> | undefined>;
+  /** The first names that begin with `prefix` and come after `after`, in ascending order. */
+  list(prefix: string, call: ListCall): Promise<ListedPage>;
+  /** Does nothing if there is no such object. */
+  delete(name: string, call: StoreCall): Promise<void>;
+}
+
+export interface ListCall extends StoreCall {
+  readonly after: string | undefined;
+  /** At most this many names, 1 … 1,000. */
+  readonly limit: number;
+}
+
+export interface ListedPage {
+  /** At least one name if `hasMore`. */
+  readonly names: readonly string[];
+  readonly hasMore: boolean;
+}
+
+/** The path of a directory, or a store. */
+export type BackupLocation = string | BackupStore;
+
+/** How a store is reached, for writing and for reading alike. */
+export interface BackupAccess {
+  /** The time limit of one call to the store. Default: 60,000. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** The option `backup` of `openNode`, the same on every node. */
+export interface BackupOptions extends BackupAccess {
+  /** A place that all nodes reach, and that no other cluster uses. */
+  readonly to: BackupLocation;
+  /** How far back a restore can go: `'36h'`, `'30d'`, or milliseconds. Default: `'7d'`. */
+  readonly keep?: string | number | undefined;
+  /**
+   * How much log this node holds while the store is slow or away. Beyond that, the backup gets a
+   * gap. Default: 1 GiB.
+   */
+  readonly heldBytesMax?: number | undefined;
+}
+
+export const accessOptionTable: OptionTable<BackupAccess> = {
+  timeoutMs: { min: 1, max: timerMsMax, byDefault: 60_000 },
+};
+
+export function isBackupLocation(value: unknown): value is BackupLocation {
+  if (typeof value === 'string') return value !== '';
+  const methods = ['putIfAbsent', 'get', 'list', 'delete'];
+  return isObject(value) && methods.every((name) => typeof value[name] === 'function');
+}
