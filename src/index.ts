@@ -16,6 +16,7 @@ export {
 } from './node/replica/crash-reports/crash-report-file.ts';
 export { findingsMetric } from './node/services/metrics/collecting.ts';
 export { hashOfKey } from './node/services/routing/route.ts';
+export type { BackupStatus } from './node/shared/api/backup.ts';
 export type {
   BalanceReport,
   BalanceSettings,
@@ -156,6 +157,7 @@ export {
 } from './offline/replay.ts';
 export { skipEntry } from './offline/skipping.ts';
 export type { Authenticate, Authorize, CallCredentials, ClientCall } from './ports/authenticate.ts';
+export type { BackupOptions, BackupStore } from './ports/backup-store.ts';
 export type {
   ChangeMembershipCall,
   Consistency,

@@ -22,6 +22,8 @@ export const thresholds = {
   removalMs: 600_000,
   /** For how long a bug in `apply`, or a timer that has thrown, is told. */
   bugMs: 3_600_000,
+  /** For how long a continuous backup may lack a write. */
+  backupAgeMs: 30_000,
   /** A consumer is stuck when an event has waited so long, or this share of a journal is unread. */
   consumerDelayMs: 300_000,
   consumerFullness: 0.25,

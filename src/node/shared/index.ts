@@ -2,6 +2,7 @@
 // settings, and waits.
 
 export { guardedTransport, guardedWal } from './adapters.ts';
+export type { BackupStatus } from './api/backup.ts';
 export type {
   BalanceMethods,
   BalanceReport,
@@ -162,6 +163,7 @@ export {
   effectsOf,
   hasPayload,
   isGroup,
+  isWrite,
   type LedgerEntry,
   type LedgerRequest,
   ledgerEntryIn,

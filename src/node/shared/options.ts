@@ -56,6 +56,7 @@ type CheckedOptions = WithDefaults<
   | 'holdVersions'
   | 'evidenceDirectory'
   | 'stateDirectory'
+  | 'backup'
   | 'memoryGauge'
 >;
 
@@ -191,6 +192,11 @@ export const nodeOptionTable: OptionTable<CheckedOptions> = {
   memoryGuard: { ...aFlag, byDefault: true },
   memoryBytesMax: servedRows.memoryBytesMax,
   quotaBytes: servedRows.quotaBytes,
+  backup: {
+    expected: "an object, such as { to: '/mnt/backups/shop' }",
+    accepts: isObject,
+    isSecret: true,
+  },
   memoryGauge: {
     expected: 'an object with read()',
     accepts: (gauge) => hasMethod(gauge, 'read'),

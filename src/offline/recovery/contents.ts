@@ -15,7 +15,7 @@ import {
   originalIndex,
   withGap,
 } from '../../node/shared/formats/gaps.ts';
-import { ledgerEntryCodec } from '../../node/shared/formats/ledger-entries.ts';
+import { isWrite, ledgerEntryCodec } from '../../node/shared/formats/ledger-entries.ts';
 import {
   type DecodedPayload,
   decodePayload,
@@ -43,7 +43,7 @@ import {
   proposedEntry,
 } from '../../raft/types.ts';
 import type { NewLog } from './layout.ts';
-import { isWrite, type Position } from './replicas.ts';
+import type { Position } from './replicas.ts';
 import type { Prefix } from './stages.ts';
 import { type Survivor, snapshotPieces } from './survivors.ts';
 

@@ -5,10 +5,9 @@
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { stepIn } from '../../node/replica/ranges/fence.ts';
 import { baseDescriptor } from '../../node/replica/snapshots/stored.ts';
-import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
-import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
+import { hasPayload, isWrite } from '../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { SnapshotDescriptor } from '../../node/shared/formats/snapshot-descriptor.ts';
-import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
@@ -122,13 +121,6 @@ export function endReplica(replica: Replica): void {
 /** Raft's order of logs (§5.4.1): positive if `one` is more up to date. */
 export function compareEnds(one: Replica, other: Replica): number {
   return one.last.term - other.last.term || one.last.index - other.last.index;
-}
-
-/** Whether the entry was written for the application. */
-export function isWrite(entry: Entry): boolean {
-  if (!hasPayload(entry)) return false;
-  const type = isSystemType(entry) ? payloadType(entry) : undefined;
-  return type === undefined || type === systemTypes.ledger || type === systemTypes.service;
 }
 
 function noteCommitted(replica: Replica, index: LogIndex): void {

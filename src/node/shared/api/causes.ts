@@ -36,6 +36,7 @@ export const findingCauses = [
   'range-change-stuck',
   'replica-lagging',
   // Problems that do not stop any write yet.
+  'backup-behind',
   'consumer-stuck',
   'events-failed',
   'timer-failed',

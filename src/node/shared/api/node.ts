@@ -12,6 +12,7 @@ import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, Wal, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
 import type { TypedMachine } from '../../../typed/machine.ts';
+import type { BackupStatus } from './backup.ts';
 import type { BalanceMethods } from './balance.ts';
 import type {
   CommitResult,
@@ -213,6 +214,8 @@ export interface NodeStatus {
   readonly memory: MemoryStatus;
   /** The longest delay of the node's timer since the node was opened, in milliseconds. */
   readonly timerLatenessMsMax: number;
+  /** Present with the option `backup`. */
+  readonly backup?: BackupStatus;
 }
 
 /** The events and their data. Listeners are called after the fact and never block the core. */

@@ -2,6 +2,7 @@
 
 import type { KeyRouting } from '../../../cluster/hash-ranges.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
+import type { BackupOptions } from '../../../ports/backup-store.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Discovery } from '../../../ports/discovery.ts';
 import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
@@ -262,6 +263,11 @@ export interface NodeOptions {
    * quota. Range: 0 to 1 TiB. Default: 0.
    */
   readonly quotaBytes?: number;
+  /**
+   * A [continuous backup](docs/operate/backup-and-recovery.md#back-up-continuously), such as
+   * `{ to: '/mnt/backups/shop', keep: '7d' }`. Give it to every node. Default: none.
+   */
+  readonly backup?: BackupOptions | undefined;
   /**
    * For tests: a `MemoryGauge`, whose `read` gets the `MemoryNeeds` and returns a `MemoryReading`.
    * Default: that of the process; none with a `clock`.

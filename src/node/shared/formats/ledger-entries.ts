@@ -271,3 +271,10 @@ export function visitCommands(
 export function bytesOfCommands(given: Commands): number {
   return given.commands.reduce((sum, { type, data }) => sum + type.length + data.byteLength, 0);
 }
+
+/** Whether the entry was written for the application. */
+export function isWrite(entry: Entry): boolean {
+  if (!hasPayload(entry)) return false;
+  const type = isSystemType(entry) ? payloadType(entry) : undefined;
+  return type === undefined || type === systemTypes.ledger || type === systemTypes.service;
+}

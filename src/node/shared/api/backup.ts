@@ -1,0 +1,20 @@
+// What a node tells of its continuous backup.
+
+import type { NodeId } from '../../../ports/transport.ts';
+
+export interface BackupStatus {
+  readonly to: string;
+  /** The node that writes the backup: the leader of partition 0. */
+  readonly shipper: NodeId | undefined;
+  /** The time of the newest cut that can be restored, in milliseconds since 1970. */
+  readonly newestCutMs: number | undefined;
+  /**
+   * For how long the backup may have lacked a write; at most the time since this node's start. It
+   * stays low while nothing is written.
+   */
+  readonly ageMs: number;
+  /** About how much of its log this node holds for the backup. */
+  readonly heldBytes: number;
+  /** What keeps the backup from advancing. */
+  readonly failure: string | undefined;
+}
