@@ -21,7 +21,7 @@ import {
   partitionOf,
   until,
 } from './replica/index.ts';
-import { leaveProviders, sendAllGathered } from './services/index.ts';
+import { flushBackup, leaveProviders, sendAllGathered, stopShipper } from './services/index.ts';
 import { enterState } from './shared/index.ts';
 
 /** The time limit of each step: accepted writes, snapshots, state machines, the disk, the store. */
@@ -36,6 +36,9 @@ export function closeHost(host: Host): Promise<void> {
 async function close(host: Host): Promise<void> {
   // Splits may add partitions while the node closes.
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
+  const flushing = flushBackup(host.services);
+  if (flushing !== undefined) await within(host, flushing);
+  stopShipper(host.services);
   sendAllGathered(host.services);
   if (host.node.state !== 'failed') {
     const exchanging = exchangeLastOutcomes(host.replicas);

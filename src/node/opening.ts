@@ -22,7 +22,7 @@ import {
   startUnlessFull,
   stopReplica,
 } from './replica/index.ts';
-import { followProviders } from './services/index.ts';
+import { beginContinuous, followProviders, loadBackup } from './services/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
 import {
   checkFixedNodes,
@@ -48,6 +48,7 @@ export async function openHost(
 ): Promise<Host> {
   const settings = checkOptions(given);
   checkFrames(settings, given.transport.frameBytesMax);
+  const backup = settings.backup && (await loadBackup(settings.backup, settings.clock));
   const options = {
     discovery: given.discovery ?? noDiscovery,
     wal: guardedWal(given.wal, settings.logger),
@@ -80,6 +81,7 @@ export async function openHost(
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(host.replicas, ...given);
     opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(host);
+    if (backup !== undefined) beginContinuous(host.services, backup);
     resumeDoubts(host.replicas, contents.meta);
     for (const damage of damages) stopReplica(host.replicas, ...damage);
     await startUnlessFull(host.replicas, () => restoreMachines(host));

@@ -17,6 +17,7 @@ import {
   partitionOf,
   stateBytesOf,
 } from './replica/index.ts';
+import { backupStatus } from './services/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
 import { badArgument, clusterIdOf } from './shared/index.ts';
 
@@ -30,6 +31,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
   const partitions = ids.slice(0, limit).map((id) => partitionOf(host.replicas, id));
   const informed = partitions.filter((partition) => knowsMembers(host, partition));
   const { nodeId } = host.settings;
+  const backup = backupStatus(host.services);
   return {
     nodeId,
     clusterId: clusterIdOf(host.cluster.genesis),
@@ -65,6 +67,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     lagging: host.replicas.lag.isOutdone,
     memory: host.replicas.memory.status,
     timerLatenessMsMax: host.node.timerLatenessMsMax,
+    ...(backup && { backup }),
   };
 }
 

@@ -14,7 +14,13 @@ import {
   tickMemory,
   tickUpkeep,
 } from './replica/index.ts';
-import { expireGrouped, followProviders, tickHealing, tickHistory } from './services/index.ts';
+import {
+  expireGrouped,
+  followProviders,
+  tickBackup,
+  tickHealing,
+  tickHistory,
+} from './services/index.ts';
 import { noteDuration, nowMs, renewSamplers } from './shared/index.ts';
 
 /** If the timer is late by this many ticks, waiting input is processed before the tick. */
@@ -82,6 +88,7 @@ function tickAll(host: Host, latenessMs: number): void {
     tickUpkeep(host.replicas, latenessMs);
   }
   tickHealing(host.services);
+  tickBackup(host.services);
   expireGrouped(host.services);
   sweepPartitions(host.replicas);
   tickHistory(host.services, latenessMs);

@@ -49,6 +49,8 @@ const lines: Readonly<Record<string, object | string>> = {
   'balance resume': { replicationFactor: 1 },
   'balance pause': { state: 'paused' },
   'backup --out @/backup': { node: 'a', partitionCount: 3 },
+  'backup list --from @/backup': {},
+  'backup check --from @/backup': { cutCount: 1, problems: [] },
   'restore --from @/backup --data @/x --wal segment --node-id x --members x=127.0.0.1:8001': {
     node: 'x',
     partitions: 2,

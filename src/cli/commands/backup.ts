@@ -11,6 +11,10 @@ import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { checkDirectory } from '../../net/index.ts';
 import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
+import type { Listing, Place } from '../../offline/index.ts';
+import { memberItems } from '../../server/options/discovery.ts';
+import { variableOf } from '../../server/options/table.ts';
+import { checkText, cutText, type ListingJson, listingText } from '../text/backup.ts';
 import { addClusterCommand, addCommand, addOptions } from '../command.ts';
 import type { HttpReply } from '../remote/http-client.ts';
 import { askedUrl, request } from '../remote/requests.ts';
@@ -20,24 +24,45 @@ import { type Progress, withProgress } from '../terminal/progress.ts';
 import { restoredText } from '../text/restore.ts';
 
 interface BackupFlags {
-  readonly out: string;
+  readonly out?: string;
+}
+
+interface PlaceFlags {
+  readonly from: string;
 }
 
 interface RestoreFlags extends Readonly<Record<string, string | undefined>> {
   readonly from: string;
 }
 
+const fromFlag = ['--from <PLACE>', 'what `--backup-to` names, or `kommander backup` wrote'] as const;
+
 export function addBackupCommands(program: Command): void {
-  addClusterCommand(program, {
+  const backup = addClusterCommand(program, {
     name: 'backup',
-    summary: 'copy a running cluster to a new directory',
+    summary: 'copy a running cluster to a new directory, or look at a backup',
     description: 'Copy all partitions of a running cluster to a new directory.',
     examples: {
       'Copy the cluster of a profile': 'kommander backup --profile prod --out ./backups/monday',
     },
   })
-    .requiredOption('--out <DIR>', 'directory to create; it must not exist yet')
+    .option('--out <DIR>', 'directory to create; it must not exist yet (required)')
     .action(runBackup);
+  addCommand(backup, {
+    name: 'list',
+    summary: 'show the times to which a backup can be restored',
+    examples: { 'Look for gaps': 'kommander backup list --from /mnt/backups/shop' },
+  })
+    .requiredOption(...fromFlag)
+    .action(runList);
+  addCommand(backup, {
+    name: 'check',
+    summary: 'read all of a backup, and verify it',
+    description: 'Reads and verifies all that any time of a backup needs. Exits with 1 on damage.',
+    examples: { 'Check it every night': 'kommander backup check --from /mnt/backups/shop' },
+  })
+    .requiredOption(...fromFlag)
+    .action(runCheck);
 
   const restore = addCommand(program, {
     name: 'restore',
@@ -45,24 +70,28 @@ export function addBackupCommands(program: Command): void {
     description:
       'Fills the empty data directory of one first member of a new cluster from a backup. Do it for every first ' +
       'member, with the same backup and the same members, then start them as the command says. The new cluster ' +
-      'has an id of its own: nodes of the old one cannot join it.',
+      'has an id of its own: nodes of the old one cannot join it. Without --node-id and --members, it is a single node.',
     examples: {
+      'Make a single node with the data of some time':
+        'kommander restore --from /mnt/backups/shop --at 2026-12-26T14:03:00Z --data ./then',
       'Prepare node a; then do the same for b and c':
         'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +
         '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
     },
   })
-    .requiredOption('--from <DIR>', 'what `kommander backup` wrote')
+    .requiredOption(...fromFlag)
+    .option('--at <TIME>', 'the time to restore from a continuous backup (default: the newest)')
     .option(
       '--attempt <N>',
       'raise it on all members to restore the same backup again (default: 1)',
     );
   const { nodeId, members, discovery, data, wal } = serveOptionTable;
-  addOptions(restore, { nodeId, members: { ...members, isRequired: true }, discovery, data, wal });
+  addOptions(restore, { nodeId, members, discovery, data, wal });
   restore.action(runRestore);
 }
 
 async function runBackup({ out }: BackupFlags, command: Command): Promise<void> {
+  if (out === undefined) return command.error("error: required option '--out <DIR>' not specified");
   const target = targetOf(command);
   checkDirectory(out, 'out');
   // A large copy takes long, and an interrupted one must leave nothing behind.
@@ -127,10 +156,41 @@ async function* received(
   }
 }
 
+/** How the commands reach a backup. */
+function placeOf({ from }: PlaceFlags): Place {
+  return { from };
+}
+
+async function runList(flags: PlaceFlags, command: Command): Promise<void> {
+  const { listBackup } = await import('../../offline/index.ts');
+  const listing = await listBackup(placeOf(flags));
+  show(command, { ...listing, periods: periodsOf(listing) }, listingText);
+}
+
+async function runCheck(flags: PlaceFlags, command: Command): Promise<void> {
+  const { checkBackup } = await import('../../offline/index.ts');
+  const check = await withProgress(command, 'checking', (progress) =>
+    checkBackup(placeOf(flags), (share) => progress(`${Math.floor(100 * share)} %`)),
+  );
+  show(command, { ...check, periods: periodsOf(check) }, checkText);
+  const [reason] = check.problems;
+  if (reason === undefined) return;
+  throw new KommanderError('the backup is damaged; only the listed times can be restored', {
+    code: 'BACKUP_CORRUPT',
+    details: { reason },
+  });
+}
+
+function periodsOf({ periods }: Listing): ListingJson['periods'] {
+  const shown = (ms: number): string => new Date(ms).toISOString();
+  return periods.map(({ fromMs, untilMs }) => ({ from: shown(fromMs), until: shown(untilMs) }));
+}
+
 async function runRestore(
-  { from, attempt = '1', ...flags }: RestoreFlags,
+  { from, at, attempt = '1', ...given }: RestoreFlags,
   command: Command,
 ): Promise<void> {
+  const flags = isAlone(given) ? { ...given, nodeId: 'local', members: 'local=127.0.0.1:8001' } : given;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
@@ -140,7 +200,8 @@ async function runRestore(
   const { restoreBackup } = await import('../../index.ts');
   const restored = await withProgress(command, 'restoring', (progress) =>
     restoreBackup({
-      directory: from,
+      ...placeOf({ from }),
+      at,
       wal,
       nodeId,
       members,
@@ -149,7 +210,14 @@ async function runRestore(
     }),
   );
   show(command, { node: nodeId, ...restored, data, wal: name, members }, () =>
-    restoredText(restored, options, name),
+    cutText(restored, memberItems(members).length) + restoredText(restored, options, name),
+  );
+}
+
+/** Whether nothing names a node or a cluster. */
+function isAlone(flags: Readonly<Record<string, string | undefined>>): boolean {
+  return ['nodeId', 'members', 'discovery', 'config'].every(
+    (name) => (flags[name] ?? process.env[variableOf(name)]) === undefined,
   );
 }
 

@@ -28,7 +28,7 @@ export {
   readmissionPayload,
   readmissionResult,
 } from './members/readmission.ts';
-export { roundTripLimits } from './operation.ts';
+export { leadsSystem, roundTripLimits } from './operation.ts';
 export { partitionMethods } from './partitions/changing.ts';
 export { awaitPlaced, dueNames } from './partitions/naming.ts';
 export { tickMap } from './partitions/upkeep.ts';

@@ -1,6 +1,14 @@
 // What `services` offers: the methods of the public node, and what the wiring drives.
 
 export { backUp } from './backup/backup.ts';
+export {
+  backupStatus,
+  beginContinuous,
+  flushBackup,
+  loadBackup,
+  stopShipper,
+  tickBackup,
+} from './backup/continuous.ts';
 export { tickHealing } from './comparison/healing.ts';
 export { rebuild } from './comparison/rebuilding.ts';
 export { verify } from './comparison/verifying.ts';

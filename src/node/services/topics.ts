@@ -1,6 +1,7 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/index.ts';
+import { progressTopic } from './backup/continuous.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { backupTopics } from './backup/remote-copies.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
@@ -20,4 +21,5 @@ export const serviceTopics: readonly Topic<unknown, unknown, Services>[] = [
   ...diagnosisTopics,
   ...backupTopics,
   positionsTopic,
+  progressTopic,
 ];

@@ -19,11 +19,13 @@ import {
   isFileName,
   manifestBytesMax,
 } from '../../node/shared/formats/backup.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
 import { isOutOfSpace } from '../../wal/files/files.ts';
-import type { SingleBackup } from './single-source.ts';
+import { type SingleBackup, singleSource } from './single-source.ts';
+import { type ChosenSource, readThrough } from './source.ts';
 
-const manifestName = 'manifest.json';
+export const manifestName = 'manifest.json';
 const pieceBytesMax = 262_144;
 
 interface FileSums {
@@ -213,6 +215,34 @@ export async function openBackup(directory: string): Promise<SingleBackup> {
   } finally {
     await file.close();
   }
+}
+
+/**
+ * Checks the whole backup, so that a restore has nothing to take back.
+ * @param onProgress counts this reading, and one more
+ */
+export async function checkedSingle(
+  directory: string,
+  onProgress: ((share: number) => void) | undefined,
+): Promise<ChosenSource> {
+  const backup = await openBackup(directory);
+  const copies = backup.manifest.partitions.slice(1);
+  const totalBytes = 2 * copies.reduce((sum, copy) => sum + copy.byteLength, 0);
+  let readBytes = 0;
+  const source = await singleSource({
+    ...backup,
+    async *pieces(copy) {
+      for await (const piece of backup.pieces(copy)) {
+        if (copy.partition > 0) {
+          readBytes += piece.byteLength;
+          onProgress?.(Math.min(1, readBytes / totalBytes));
+        }
+        yield piece;
+      }
+    },
+  });
+  await readThrough(source);
+  return { source, timeMs: timestampWallMs(backup.manifest.timestamp) };
 }
 
 async function openPart(path: string): Promise<FileHandle> {

@@ -6,16 +6,24 @@ import { machineField } from '../../cluster/partition-map.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { checkAttempt } from '../../node/shared/formats/gaps.ts';
 import { checkMembers } from '../../node/shared/options.ts';
+import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
-import { openBackup } from './directory.ts';
+import { checkedSingle } from './directory.ts';
 import { fillStore } from './filling.ts';
-import { singleSource } from './single-source.ts';
-import { type RestoreSource, readThrough } from './source.ts';
+import type { ChosenSource } from './source.ts';
+import { type NeededVersions, notingVersions } from './versions.ts';
 
-export interface RestoreOptions {
-  /** A directory that `saveBackup` wrote. */
-  readonly directory: string;
+export interface RestoreOptions extends BackupAccess {
+  /** What the option `backup` has as `to`, or a directory that `saveBackup` wrote. */
+  readonly from?: BackupLocation;
+  /** In place of `from`: a directory that `saveBackup` wrote. */
+  readonly directory?: string;
+  /**
+   * For a continuous backup: the last cut up to this time is restored. Default: the newest cut. All
+   * members need the same cut, so give the others the `time` that the first one has got.
+   */
+  readonly at?: Date | string | undefined;
   /**
    * The store of one first member, empty and not open. This function opens, fills and closes it.
    */
@@ -45,6 +53,10 @@ export interface RestoreResult {
    * `stateMachine`, the partitions of named machines do not count.
    */
   readonly partitions: number;
+  /** The time of the cut. */
+  readonly time: Date;
+  /** For a continuous backup: the code that the first start needs in order to replay the log. */
+  readonly versions: readonly NeededVersions[];
   /** The names that the nodes need in their option `machines`; absent if there are none. */
   readonly machines?: readonly string[];
 }
@@ -54,45 +66,33 @@ export interface RestoreResult {
  * of them, with the same backup and the same members; then open the nodes with `openNode` as usual.
  *
  * @throws INVALID_OPTION the store is not empty or not durable, or the members are not valid
- * @throws BACKUP_CORRUPT the backup is damaged or incomplete; nothing was written
+ * @throws INVALID_OPTION `at` is before the first cut, or within a gap
+ * @throws BACKUP_CORRUPT the backup is damaged or incomplete. Of a single one, nothing was written
+ * @throws BACKUP_STORE_FAILED
  * @throws errors of the store; the store is then empty, or nodes refuse to open it
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const members = checkMembers(options.members);
-  const { wal, nodeId, attempt = 1 } = options;
+  const { wal, nodeId, attempt = 1, directory, from, at, onProgress, ...others } = options;
   checkAttempt(attempt);
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
-  const source = await checkedSingle(options.directory, options);
-  const clusterId = await fillStore(source, { wal, nodeId, members, attempt });
-  const ids = [...source.map.entries.keys()];
-  const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
-  const machines = source.map.machines.filter((name) => name !== undefined);
-  const partitions = unnamed.length || ids.length;
-  return { clusterId, partitions, ...(machines.length > 0 && { machines }) };
-}
-
-/** The application's partitions are read twice: to check them here, and to store them. */
-async function checkedSingle(
-  directory: string,
-  { onProgress }: RestoreOptions,
-): Promise<RestoreSource> {
-  const backup = await openBackup(directory);
-  const copies = backup.manifest.partitions.slice(1);
-  const totalBytes = 2 * copies.reduce((sum, copy) => sum + copy.byteLength, 0);
-  let readBytes = 0;
-  const source = await singleSource({
-    ...backup,
-    async *pieces(copy) {
-      for await (const piece of backup.pieces(copy)) {
-        if (copy.partition > 0) {
-          readBytes += piece.byteLength;
-          onProgress?.(Math.min(1, readBytes / totalBytes));
-        }
-        yield piece;
-      }
-    },
-  });
-  await readThrough(source);
-  return source;
+  const fill = async ({ source, timeMs }: ChosenSource): Promise<RestoreResult> => {
+    const noting = notingVersions(source);
+    const clusterId = await fillStore(noting.source, { wal, nodeId, members, attempt });
+    const ids = [...source.map.entries.keys()];
+    const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
+    const partitions = unnamed.length || ids.length;
+    const machines = source.map.machines.filter((name) => name !== undefined);
+    const cut = { time: new Date(timeMs), versions: noting.versions() };
+    return { clusterId, partitions, ...cut, ...(machines.length > 0 && { machines }) };
+  };
+  if (directory !== undefined && from === undefined && at === undefined)
+    return fill(await checkedSingle(directory, onProgress));
+  if (directory !== undefined && from !== undefined)
+    throw invalidOption('directory', 'is given and from too: leave one of them out');
+  const { keptAlive, openSource } = await import('./opening.ts');
+  const { members: _, ...access } = others;
+  const place = { ...access, from: from ?? directory ?? '', at };
+  return keptAlive(async () => fill(await openSource(place, onProgress)));
 }

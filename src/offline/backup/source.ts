@@ -31,6 +31,8 @@ export interface SourceCopy {
   readonly index: LogIndex;
   /** Not below the timestamp of any entry in the state. */
   readonly timestamp: Timestamp;
+  /** The version of a service's state, or an earlier one; 0 if it has none. */
+  readonly machineVersion?: number;
   /** Undefined for a partition that has only its log. */
   readonly state: Pick<BackupState, 'machineIndex' | 'parts'> | undefined;
 }
@@ -49,6 +51,12 @@ export interface RestoreSource {
   readonly copies: readonly SourceCopy[];
   /** The contents of all partitions but 0. @throws BACKUP_CORRUPT */
   contents(): AsyncIterable<Content>;
+}
+
+export interface ChosenSource {
+  readonly source: RestoreSource;
+  /** The time of its cut, in milliseconds since 1970. */
+  readonly timeMs: number;
 }
 
 /** The contents, with every log checked for holes. @throws BACKUP_CORRUPT */

@@ -27,13 +27,20 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     listeners,
     worker: _,
     memoryGauge,
-    ...plain
+    backup,
+    ...rest
   } = options;
   if (clock !== undefined && clock !== systemClock)
     throw invalidOption(
       'clock',
       'cannot be used in a worker thread; omit it, or omit the option worker',
     );
+  if (!isPlain(backup, 0))
+    throw invalidOption(
+      'backup',
+      'has a store or a function, which cannot reach a worker thread; give the place as text, or omit the option worker',
+    );
+  const plain = { ...rest, backup: backup as SentOptions['plain']['backup'] };
   return {
     // The thread does not see the gauge, by which the application asks for the guard.
     plain: memoryGauge ? { ...plain, memoryGuard: plain.memoryGuard ?? true } : plain,

@@ -3,13 +3,15 @@
 // before it began. `sources.ts` chooses the copies.
 
 import { createHash } from 'node:crypto';
+import type { Cut } from '../../../backup/origin.ts';
 import { assert } from '../../../base/assert.ts';
 import { utf8Bytes } from '../../../base/bytes.ts';
-import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import { encodeSystemState } from '../../../cluster/system-state.ts';
 import { encodeRuns } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { Entry } from '../../../raft/types.ts';
 import type { BackupPartition } from '../../shared/index.ts';
 import {
   backupFileName,
@@ -24,7 +26,7 @@ import {
 } from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
-import { type Cut, indexIn, memberWithoutCuts } from './cut.ts';
+import { indexIn, memberWithoutCuts } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { notCopied } from './local-copies.ts';
 import { beginCopying, type Copying, copyIn, dropSource, holdCopies } from './sources.ts';
@@ -139,28 +141,20 @@ async function* contentOf(
   const copiedBytes = byteLength;
   const index = cut === undefined ? facts.index : indexIn(cut, partition);
   assert(facts.index <= index, 'a cut has all that was applied before it');
-  let { term } = facts;
-  try {
-    const range = { partitionId: partition, afterIndex: facts.index, throughIndex: index };
-    for await (const entries of entriesIn(copying, range)) {
-      term = entries.at(-1)?.term ?? term;
-      yield* framed(Buffer.concat(encodeRuns(entries)));
-    }
-  } catch (error) {
-    if (
-      !isKommanderError(error, 'ENTRIES_COMPACTED') &&
-      !isKommanderError(error, 'UNKNOWN_PARTITION')
-    )
-      throw error;
-    throw notCopied(partition, 'its log was removed or replaced meanwhile');
+  let last: Pick<Entry, 'index' | 'term'> = facts;
+  const range = { partitionId: partition, afterIndex: facts.index, throughIndex: index };
+  for await (const entries of entriesIn(copying, range)) {
+    last = entries.at(-1) ?? last;
+    yield* framed(Buffer.concat(encodeRuns(entries)));
   }
+  if (last.index < index) throw notCopied(partition, 'its log was removed or replaced meanwhile');
   const { kind } = facts;
   const file = backupFileName(partition, kind);
   const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
   const gaps = gapsOf(services.cluster.genesis.gaps, partition);
   const whole = { ...head, ...facts, ...(gaps.length > 0 && { gaps }) };
   if (index === facts.index) return whole;
-  const end = { index, term, timestamp: Math.max(facts.timestamp, cut?.timestamp ?? 0) };
+  const end = { index, term: last.term, timestamp: Math.max(facts.timestamp, cut?.timestamp ?? 0) };
   if (whole.kind === 'log') return { ...whole, ...end };
   const parts = [...whole.parts, { name: entriesPart, byteLength: byteLength - copiedBytes }];
   return { ...whole, ...end, parts, baseIndex: facts.index, baseTerm: facts.term };

@@ -2,10 +2,10 @@
 // appended before some moment, and every entry that was committed before that moment is in the cut.
 // No clock takes part. docs/internals/backups.md#cuts has the argument.
 
+import type { Cut } from '../../../backup/origin.ts';
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
-import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { connectedIds, peerLacks, retry, retryOn } from '../../peers/index.ts';
@@ -13,15 +13,6 @@ import { nowMs } from '../../shared/index.ts';
 import type { Services } from '../state/context.ts';
 import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
 import { findLeads, type Lead, type Leads } from './positions.ts';
-
-export interface Cut {
-  /** Without the splits and merges that are under way. */
-  readonly map: PartitionMap;
-  /** The last entry of each partition of `map`, as a stored index. */
-  readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
-  /** Taken after the cut's moment. */
-  readonly timestamp: Timestamp;
-}
 
 /** Added to the longest pause, because a round trip on one computer varies by about this much. */
 const pauseSlackMs = 5;
@@ -34,7 +25,7 @@ export function memberWithoutCuts({ peers }: Services): string | undefined {
 const whenUnsteady = retryOn('NO_LEADER', 'PARTITION_BUSY');
 
 /**
- * @param known an earlier cut. If nothing was committed since, no write is paused.
+ * @param known an earlier cut. If nothing was committed since, it is the result, and nothing pauses.
  * @throws NO_LEADER, PARTITION_BUSY, ABORTED, NODE_CLOSED
  */
 export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
@@ -46,7 +37,7 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
     const startMs = nowMs(services);
     // Without a pause: writes must not wait for an attempt that cannot succeed.
     const current = cutAt(services, map, await findLeads(work, ids, 0));
-    if (known !== undefined && isSameCut(known, current)) return current;
+    if (known !== undefined && isSameCut(known, current)) return known;
     const pauseMs = Math.ceil(2 * (nowMs(services) - startMs) + pauseSlackMs) * 2 ** missCount;
     const before = await findLeads(work, ids, Math.min(pauseMs, services.settings.electionMs));
     // The moment of the cut is here.
@@ -61,7 +52,7 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
   });
 }
 
-export function isSameCut(one: Cut, other: Cut): boolean {
+function isSameCut(one: Cut, other: Cut): boolean {
   if (one.map.version !== other.map.version) return false;
   return [...one.indexes].every(([id, index]) => other.indexes.get(id) === index);
 }
@@ -87,6 +78,7 @@ function stoodStill(before: Lead | undefined, after: Lead | undefined): boolean 
 /** @throws NO_LEADER, PARTITION_BUSY the leaders do not fit the map */
 function cutAt(services: Services, map: PartitionMap, leads: Leads): Cut {
   const indexes = new Map<PartitionId, LogIndex>();
+  const machineVersions = new Map<PartitionId, number>();
   for (const partitionId of [0, ...map.entries.keys()]) {
     const lead = leads.get(partitionId);
     if (lead === undefined) throw unled(partitionId);
@@ -94,8 +86,9 @@ function cutAt(services: Services, map: PartitionMap, leads: Leads): Cut {
     if (lead.version !== (entry?.rangeVersion ?? map.version))
       throw notCopied(partitionId, 'it is still being split, merged or moved');
     if (entry !== undefined) indexes.set(partitionId, lead.commitIndex);
+    if (lead.machineVersion > 0) machineVersions.set(partitionId, lead.machineVersion);
   }
-  return { map, indexes, timestamp: services.time.hybrid.now() };
+  return { map, indexes, machineVersions, timestamp: services.time.hybrid.now() };
 }
 
 export function indexIn({ indexes }: Cut, partitionId: PartitionId): LogIndex {

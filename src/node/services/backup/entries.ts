@@ -1,37 +1,37 @@
 // Reads the committed entries that lead from a copy to a cut, as a feed does: from this node's log,
 // or else from that of any peer.
 
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { EntryRange } from '../../../backup/origin.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Entry } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
-import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
+import { type BackupWork, isOutdated, notCopied, stepLimits } from './local-copies.ts';
 
-/** Stored indexes. */
-export interface EntryRange {
-  readonly partitionId: PartitionId;
-  readonly afterIndex: LogIndex;
-  readonly throughIndex: LogIndex;
-}
-
-/** @throws ENTRIES_COMPACTED, PARTITION_BUSY, NO_LEADER, and as a feed */
+/** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
 export async function* entriesIn(
   work: BackupWork,
   { partitionId, afterIndex, throughIndex }: EntryRange,
 ): AsyncGenerator<readonly Entry[], undefined> {
-  const { services, signal } = work;
+  const { signal } = work;
   const options = signal === undefined ? {} : { signal };
   const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
-    const { deadlineMs } = stepLimits(work);
-    let page = await nextPage(services, cursor);
-    while (page.length === 0) {
-      if (nowMs(services) >= deadlineMs)
-        throw notCopied(partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
-      page = await nextPage(services, cursor);
-    }
+    const page = await appliedPage(work, cursor).catch((error: unknown) => {
+      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isOutdated(error)) throw error;
+    });
+    if (page === undefined) return;
     const wanted = page.slice(0, throughIndex + 1 - cursor.nextIndex);
     cursor.nextIndex += wanted.length;
     yield wanted;
   }
+}
+
+async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly Entry[]> {
+  const { deadlineMs } = stepLimits(work);
+  do {
+    const page = await nextPage(work.services, cursor);
+    if (page.length > 0) return page;
+  } while (nowMs(work.services) < deadlineMs);
+  throw notCopied(cursor.partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
 }

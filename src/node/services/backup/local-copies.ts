@@ -3,7 +3,7 @@
 // machine nor the application of entries.
 
 import { must } from '../../../base/assert.ts';
-import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { encodeRuns } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -218,6 +218,10 @@ async function holdEntries(
     },
     free: () => hold.release(),
   };
+}
+
+export function isOutdated(error: unknown): boolean {
+  return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
 }
 
 export function notCopied(partitionId: PartitionId, reason: string): KommanderError {

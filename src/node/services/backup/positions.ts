@@ -27,6 +27,8 @@ export interface Lead extends VoterSets {
    * it may be changing.
    */
   readonly version: number | undefined;
+  /** The applied version of a service; 0 for any other machine. */
+  readonly machineVersion: number;
 }
 
 export type Leads = ReadonlyMap<PartitionId, Lead>;
@@ -103,6 +105,7 @@ export const positionsTopic: Topic<number, readonly Position[], Services> = {
           commitIndex: whole,
           lastIndex: whole,
           version: optional(whole),
+          machineVersion: whole,
           voters: replicaIds,
           votersOutgoing: replicaIds,
         }),
@@ -132,10 +135,15 @@ function leadOf(services: Services, partition: Partition): Lead | undefined {
   const { commitIndex, lastIndex } = raft.log;
   const { voters, votersOutgoing } = raft.confState;
   const version = committedVersion(services, partition);
-  return { term: raft.currentTerm, commitIndex, lastIndex, version, voters, votersOutgoing };
+  const machineVersion = partition.versioning?.agenda.version ?? 0;
+  const place = { term: raft.currentTerm, commitIndex, lastIndex };
+  return { ...place, version, machineVersion, voters, votersOutgoing };
 }
 
-function committedVersion({ cluster, replicas }: Services, partition: Partition): number | undefined {
+function committedVersion(
+  { cluster, replicas }: Services,
+  partition: Partition,
+): number | undefined {
   const { id, raft, applying, ranging } = partition;
   if (id === 0)
     return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;

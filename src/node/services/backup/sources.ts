@@ -2,6 +2,7 @@
 // one of them. A split or merge costs only the copies of its own partitions
 // (docs/internals/backups.md#a-single-backup).
 
+import type { Cut } from '../../../backup/origin.ts';
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
@@ -21,12 +22,13 @@ import {
 } from '../../replica/index.ts';
 import { checkOpen, limitsIn } from '../../shared/index.ts';
 import type { HeldCopy } from '../state/backup.ts';
-import { type Cut, memberWithoutCuts, settledMap, takeCut } from './cut.ts';
+import { memberWithoutCuts, settledMap, takeCut } from './cut.ts';
 import {
   type BackupWork,
   catchUpHere,
   holdHere,
   isCopiedAsLog,
+  isOutdated,
   notCopied,
   stepLimits,
   type VersionedRange,
@@ -246,8 +248,4 @@ async function forEach<Range extends VersionedRange>(
 function hasPeers({ services }: BackupWork, { partitionId }: VersionedRange): boolean {
   const partition = services.replicas.partitions.get(partitionId);
   return partition !== undefined && (!hasReplica(partition) || hasOtherVoter(partition));
-}
-
-function isOutdated(error: unknown): boolean {
-  return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
 }

@@ -1,0 +1,230 @@
+// The objects of a continuous backup: their names, and what they hold
+// (docs/internals/backups.md#objects). Indexes are stored ones, and times are milliseconds since
+// 1970.
+
+import { block, type Codec, list, optional, record, text, variant, whole } from '../base/codec.ts';
+import { partitionCountMax } from '../cluster/hash-ranges.ts';
+import { mapCodec } from '../cluster/map-format.ts';
+import type { PartitionMap } from '../cluster/partition-map.ts';
+import type { Timestamp } from '../ports/clock.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { LogIndex, Term } from '../raft/types.ts';
+
+interface Gap {
+  readonly afterIndex: LogIndex;
+  readonly throughIndex: LogIndex;
+}
+
+export interface Position {
+  readonly index: LogIndex;
+  readonly term: Term;
+  /** Not below the timestamp of any entry up to `index`. */
+  readonly timestamp: Timestamp;
+  /** The indexes that the log has skipped, if its cluster was restored or recovered. */
+  readonly gaps: readonly Gap[];
+}
+
+/** What the pieces of a base hold, as in a single backup. */
+export type BaseContent =
+  | {
+      readonly kind: 'state';
+      readonly machineIndex: LogIndex;
+      readonly parts: readonly { readonly name: string; readonly byteLength: number }[];
+    }
+  | { readonly kind: 'log'; readonly baseIndex: LogIndex; readonly baseTerm: Term };
+
+/** The copy of a partition with which its restore begins. */
+export interface Base extends Position {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+  readonly content: BaseContent;
+  /** The version of a service's state, or an earlier one; 0 if it has none. */
+  readonly machineVersion: number;
+  /** What precedes the numbers of its pieces. */
+  readonly name: string;
+  /** Both are 0 while it is being uploaded. */
+  readonly pieceCount: number;
+  readonly byteLength: number;
+}
+
+/** What changes seldom, and is therefore an object of its own. */
+export interface Layout {
+  readonly map: PartitionMap;
+  readonly system: Position;
+  /** One for each partition of the map, in ascending order. */
+  readonly bases: readonly Base[];
+}
+
+/** The entries that the records have of a partition after its base, without a hole. */
+export interface Tail {
+  readonly partitionId: PartitionId;
+  /** No earlier record has any of them. */
+  readonly fromSequence: number;
+  /** The `runMs` of that record. */
+  readonly fromRunMs: number;
+  readonly byteLength: number;
+  /** The last of them, and the CRC-32 of its payload. */
+  readonly index: LogIndex;
+  readonly checksum: number;
+}
+
+export interface RecordedCut {
+  /** Rises strictly within a span. */
+  readonly timeMs: number;
+  readonly timestamp: Timestamp;
+  /** One for each tail of the record. Other partitions are at their bases. */
+  readonly indexes: readonly LogIndex[];
+}
+
+/** A row of cuts that can all be restored, without a stretch in which writes waited for a cut. */
+export interface Span {
+  /** The records and the times of its first and last cut. */
+  readonly fromSequence: number;
+  readonly fromMs: number;
+  readonly throughSequence: number;
+  readonly throughMs: number;
+  /** Nothing was written from `throughMs` to this time. */
+  readonly untilMs: number;
+}
+
+/** A link of the chain. The newest record describes the whole backup. */
+export interface BackupRecord {
+  readonly clusterId: string;
+  /** From 1, without holes. */
+  readonly sequence: number;
+  readonly writtenMs: number;
+  /** For how long the backup has run, by monotonic clocks. */
+  readonly runMs: number;
+  /** The name of the layout of its cuts. */
+  readonly layout: string;
+  /** Neither this record nor a later one needs an object of a lower sequence, but for `layout`'s. */
+  readonly neededSequence: number;
+  /** The last earlier record with a cut; 0 if there is none. */
+  readonly previousSequence: number;
+  /** The time of the last cut in this record or an earlier one. */
+  readonly timeMs: number;
+  /** When the first write after that cut was made, if one is known. */
+  readonly changedMs: number | undefined;
+  /** By ascending sequence. A cut outside them must not be restored. */
+  readonly spans: readonly Span[];
+  readonly tails: readonly Tail[];
+  readonly cuts: readonly RecordedCut[];
+  /** Runs of entries, in the order of each log. */
+  readonly logs: readonly { readonly partitionId: PartitionId; readonly runs: Uint8Array }[];
+}
+
+/** A part of a base. */
+export interface Piece {
+  /** 0 except in the last piece. */
+  readonly pieceCount: number;
+  readonly bytes: Uint8Array;
+}
+
+/** A write that has waited longer for a cut leaves a gap between two spans. */
+export const gapMsMin = 5_000;
+export const spansMax = 4_096;
+
+const any = Number.MAX_SAFE_INTEGER;
+const gaps = list(record<Gap>({ afterIndex: whole, throughIndex: whole }), 4_096);
+const position = { index: whole, term: whole, timestamp: whole, gaps };
+
+export const layoutCodec: Codec<Layout> = record<Layout>({
+  map: mapCodec,
+  system: record<Position>(position),
+  bases: list(
+    record<Base>({
+      partitionId: whole,
+      rangeVersion: whole,
+      ...position,
+      content: variant<BaseContent>({
+        state: { machineIndex: whole, parts: list(record({ name: text, byteLength: whole }), 64) },
+        log: { baseIndex: whole, baseTerm: whole },
+      }),
+      machineVersion: whole,
+      name: text,
+      pieceCount: whole,
+      byteLength: whole,
+    }),
+    partitionCountMax,
+  ),
+});
+
+export const recordCodec: Codec<BackupRecord> = record<BackupRecord>({
+  clusterId: text,
+  sequence: whole,
+  writtenMs: whole,
+  runMs: whole,
+  layout: text,
+  neededSequence: whole,
+  previousSequence: whole,
+  timeMs: whole,
+  changedMs: optional(whole),
+  spans: list(
+    record<Span>({
+      fromSequence: whole,
+      fromMs: whole,
+      throughSequence: whole,
+      throughMs: whole,
+      untilMs: whole,
+    }),
+    spansMax,
+  ),
+  tails: list(
+    record<Tail>({
+      partitionId: whole,
+      fromSequence: whole,
+      fromRunMs: whole,
+      byteLength: whole,
+      index: whole,
+      checksum: whole,
+    }),
+    partitionCountMax,
+  ),
+  cuts: list(
+    record<RecordedCut>({
+      timeMs: whole,
+      timestamp: whole,
+      indexes: list(whole, partitionCountMax),
+    }),
+    any,
+  ),
+  logs: list(record({ partitionId: whole, runs: block }), any),
+});
+
+export const pieceCodec: Codec<Piece> = record<Piece>({ pieceCount: whole, bytes: block });
+
+export const recordsPrefix = 'records/';
+export const statesPrefix = 'states/';
+const sequenceMax = 999_999_999_999;
+
+/** The number counts down, so that a listing begins with the newest record. */
+export function recordName(sequence: number): string {
+  const digits = digitsOf(sequenceMax - sequence);
+  return `${recordsPrefix}${digits.slice(0, 9)}/${digits.slice(9)}`;
+}
+
+/** The name of a layout or base. @param sequence of the first record that may refer to it */
+export function stateName(sequence: number, unique: string): string {
+  return `${statesPrefix}${digitsOf(sequence)}-${unique}`;
+}
+
+export function pieceName({ name }: Pick<Base, 'name'>, at: number): string {
+  return `${name}/${at}`;
+}
+
+/** The sequence in a name; undefined for an object that is none of a backup's. */
+export function sequenceIn(name: string): number | undefined {
+  const [, high, low] = /^records\/(\d{9})\/(\d{3})$/.exec(name) ?? [];
+  if (high !== undefined) return sequenceMax - Number(high + low);
+  const [, digits] = /^states\/(\d{12})-[a-z0-9-]+(?:\/\d+)?$/.exec(name) ?? [];
+  return digits === undefined ? undefined : Number(digits);
+}
+
+function digitsOf(number: number): string {
+  return String(number).padStart(12, '0');
+}
+
+/** The last record up to this one that has a cut; 0 if there is none. */
+export function lastCutSequence({ cuts, sequence, previousSequence }: BackupRecord): number {
+  return cuts.length > 0 ? sequence : previousSequence;
+}

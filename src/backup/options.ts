@@ -1,0 +1,64 @@
+// Checks the option `backup`, and makes its store.
+
+import { type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
+import {
+  accessOptionTable,
+  type BackupAccess,
+  type BackupLocation,
+  type BackupOptions,
+  isBackupLocation,
+} from '../ports/backup-store.ts';
+import type { Clock } from '../ports/clock.ts';
+import { type OpenedStore, openStore } from './stores/open.ts';
+
+export interface BackupSettings extends OpenedStore {
+  readonly keepMs: number;
+  readonly heldBytesMax: number;
+  readonly timeoutMs: number;
+}
+
+const unitsMs: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+const keepMs = { min: 10_000, max: 3_650 * 864e5 } as const;
+
+export const locationRule: TestRule & { readonly isRequired: true; readonly isSecret: true } = {
+  expected: 'the path of a directory, or a store',
+  accepts: isBackupLocation,
+  isRequired: true,
+  isSecret: true,
+};
+
+type Checked = BackupAccess & {
+  readonly to: BackupLocation;
+  readonly keep: string | number;
+  readonly heldBytesMax: number;
+};
+
+const backupOptionTable: OptionTable<Checked> = {
+  to: locationRule,
+  keep: {
+    expected: "a time from '10s' to '3650d', with the unit s, m, h or d, or in milliseconds",
+    accepts: (keep) => millisecondsOf(keep) >= keepMs.min && millisecondsOf(keep) <= keepMs.max,
+    byDefault: '7d',
+  },
+  heldBytesMax: { min: 1_024, max: 2 ** 40, byDefault: 2 ** 30 },
+  ...accessOptionTable,
+};
+
+/** @throws INVALID_OPTION */
+export async function backupSettings(given: BackupOptions, clock: Clock): Promise<BackupSettings> {
+  const checked = settingsOf(backupOptionTable, given, { prefix: 'backup.' });
+  const { to: location, keep, heldBytesMax, ...access } = checked;
+  const opened = await openStore({ location, access, option: 'backup.to', clock });
+  return {
+    ...opened,
+    keepMs: millisecondsOf(keep),
+    heldBytesMax,
+    timeoutMs: Number(access.timeoutMs),
+  };
+}
+
+function millisecondsOf(time: unknown): number {
+  if (typeof time !== 'string') return typeof time === 'number' ? time : Number.NaN;
+  const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?([smhd])$/.exec(time) ?? [];
+  return Number(count) * (unitsMs[unit] ?? Number.NaN);
+}

@@ -1,0 +1,58 @@
+// What a continuous backup needs of the node that ships it. `node/services/backup` provides it.
+
+import type { PartitionMap } from '../cluster/partition-map.ts';
+import type { Clock, Timestamp } from '../ports/clock.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { Entry, LogIndex } from '../raft/types.ts';
+import type { BaseContent, Position } from './format.ts';
+
+/** See docs/internals/backups.md#cuts. */
+export interface Cut {
+  /** Without the splits and merges that are under way. */
+  readonly map: PartitionMap;
+  /** The last entry of each partition of `map`, as a stored index. */
+  readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
+  /** The version that each service's leader had applied. */
+  readonly machineVersions: ReadonlyMap<PartitionId, number>;
+  /** Taken after the cut's moment. */
+  readonly timestamp: Timestamp;
+}
+
+/** Stored indexes. */
+export interface EntryRange {
+  readonly partitionId: PartitionId;
+  readonly afterIndex: LogIndex;
+  readonly throughIndex: LogIndex;
+}
+
+export interface WantedBase {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+  /** The copy must include this entry. */
+  readonly index: LogIndex;
+}
+
+export interface HeldBase extends Position {
+  readonly content: BaseContent;
+  pieces(): AsyncIterable<{ readonly bytes: Uint8Array }>;
+  /** Must be called exactly once. */
+  free(): void;
+}
+
+export interface Origin {
+  readonly clock: Clock;
+  readonly observe: Observer;
+  readonly clusterId: string;
+  /** Letters and digits that no other call in this cluster gives. */
+  unique(): string;
+  system(): Position;
+  /** @returns `known` itself if nothing was committed since */
+  takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;
+  /** @returns undefined if the partition no longer has that version of its range */
+  hold(wanted: WantedBase, signal: AbortSignal): Promise<HeldBase | undefined>;
+  /** Ends early if no node has the next entry any more. */
+  entries(range: EntryRange, signal: AbortSignal): AsyncIterable<readonly Entry[]>;
+  /** Undefined for an entry that is no write of the application. */
+  timestampOf(entry: Entry): Timestamp | undefined;
+}

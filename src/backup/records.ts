@@ -1,0 +1,250 @@
+// Makes the next record from the cuts that wait: gives each partition a base, adds the entries up
+// to each cut, and drops the cuts for which either cannot be had any more.
+
+import { crc32 } from 'node:zlib';
+import { must } from '../base/assert.ts';
+import { encodeRuns } from '../ports/run.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import { type Entry, payloadOf } from '../raft/types.ts';
+import { timestampWallMs } from '../time/timestamp.ts';
+import { type Chain, type Draft, nextSequence, runMsOf, shippedIndex } from './chain.ts';
+import { type Cuts, forgetKnown, type TakenCut } from './cuts.ts';
+import type { Base } from './format.ts';
+import { timeAfter, withCut } from './spans.ts';
+import { keyOf, type Upload, uploadOf, uploadsMax } from './uploads.ts';
+
+export const recordLimits = {
+  /** A record ends after this many bytes of entries, if need be without a cut. */
+  bytes: 16_777_216,
+  cutsMax: 256,
+  /** A base is renewed after twice its size in entries, but not before this many bytes. */
+  tailBytesMin: 67_108_864,
+  /** It is also renewed once its first entry is this old, or a quarter of `keep`. */
+  tailMsMax: 86_400_000,
+} as const;
+
+/** After a renewal has failed, for example because the disk is full. */
+const renewalPauseMs = 60_000;
+
+/** Takes waiting cuts until the record is full, or needs another layout. */
+export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
+  const draft: Draft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
+  reviewUploads(chain);
+  for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
+    const isBegun = draft.cuts.length > 0 || draft.logs.length > 0;
+    const timeMs = timeAfter(chain.timeMs, timestampWallMs(cut.timestamp));
+    const needed = beginNeeded(chain, cut);
+    const isOtherLayout = needed.length > 0 || cut.map.version !== chain.map?.version;
+    if (isBegun && (isOtherLayout || timeMs < chain.timeMs)) break;
+    if (!(await areUsable(chain, cut, needed))) {
+      noteChange(chain, cut.sinceMs);
+      cuts.waiting.shift();
+      forgetKnown(cuts);
+      continue;
+    }
+    if (!isBegun) adoptLayout(chain, cut, needed);
+    if (await tryAddEntries(chain, draft, cut)) {
+      addCut(chain, draft, { cut, timeMs });
+      cuts.waiting.shift();
+    }
+    if (draft.byteLength >= recordLimits.bytes || draft.cuts.length >= recordLimits.cutsMax) break;
+  }
+  return draft;
+}
+
+/** Puts finished uploads into the layout. @throws the failure of one that cuts depend on */
+function reviewUploads(chain: Chain): void {
+  for (const upload of chain.awaited) {
+    if (upload.state === 'failed') throw upload.failure;
+    if (upload.state !== 'stored') continue;
+    chain.awaited.delete(upload);
+    const base = must(upload.base, 'a stored upload has its base');
+    if (chain.bases.get(base.partitionId)?.name === base.name) setBase(chain, base);
+  }
+}
+
+/** Whether `draftRecord` has something to note even without a cut. */
+export function hasEndedUpload({ awaited }: Chain): boolean {
+  return [...awaited].some(({ state }) => state !== 'uploading');
+}
+
+/** The uploads of the partitions that have no base for this cut. */
+export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
+  return [...cut.map.entries.values()]
+    .filter(
+      ({ partitionId: id, rangeVersion }) =>
+        chain.bases.get(id)?.rangeVersion !== rangeVersion || chain.broken.has(id),
+    )
+    .map(({ partitionId }) => beginUpload(chain, cut, partitionId));
+}
+
+function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
+  return uploadOf(chain.uploads, {
+    partitionId,
+    rangeVersion: must(cut.map.entries.get(partitionId), 'it is in the cut').rangeVersion,
+    index: Math.max(cut.indexes.get(partitionId) ?? 0, shippedIndex(chain, partitionId)),
+    machineVersion: cut.machineVersions.get(partitionId) ?? 0,
+    mapVersion: cut.map.version,
+    sequence: nextSequence(chain),
+  });
+}
+
+/** Whether all these bases are held, and not later than the cut. @throws why one is not held */
+async function areUsable(chain: Chain, cut: TakenCut, needed: readonly Upload[]): Promise<boolean> {
+  for (const upload of needed) {
+    await upload.held;
+    if (upload.state === 'failed') throw upload.failure;
+    // The replica may only have been behind, so the next cut tries again.
+    if (upload.state === 'gone') chain.uploads.unused.delete(keyOf(upload));
+  }
+  return needed.every((upload) => isBefore(upload, cut));
+}
+
+function isBefore({ base, partitionId }: Upload, cut: TakenCut): boolean {
+  return base !== undefined && base.index <= (cut.indexes.get(partitionId) ?? 0);
+}
+
+/** Gives the next record the map of the cut, the bases that it needs, and any that are renewed. */
+function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): void {
+  const { map } = cut;
+  if (map.version !== chain.map?.version) {
+    chain.map = map;
+    chain.layoutName = undefined;
+    for (const id of chain.bases.keys()) {
+      if (map.entries.has(id)) continue;
+      for (const each of [chain.bases, chain.tails, chain.broken]) each.delete(id);
+    }
+  }
+  for (const upload of needed) {
+    adopt(chain, upload);
+    chain.tails.delete(upload.partitionId);
+    chain.broken.delete(upload.partitionId);
+    if (upload.state !== 'stored') chain.awaited.add(upload);
+    // The entries before the base are not read, so their times are unknown.
+    noteChange(chain, cut.sinceMs);
+  }
+  reviewRenewals(chain, cut);
+}
+
+function adopt(chain: Chain, upload: Upload): void {
+  chain.uploads.unused.delete(keyOf(upload));
+  setBase(chain, must(upload.base, 'the upload is held'));
+}
+
+function setBase(chain: Chain, base: Base): void {
+  chain.bases.set(base.partitionId, base);
+  chain.layoutName = undefined;
+}
+
+/**
+ * Renews the bases with long tails, which bounds the time of a restore and lets old records go. The
+ * old base serves until the new one is stored, and the entries up to it are shipped.
+ */
+function reviewRenewals(chain: Chain, cut: TakenCut): void {
+  const { unused } = chain.uploads;
+  const runMs = runMsOf(chain);
+  const tailMsMax = Math.min(recordLimits.tailMsMax, chain.keepMs / 4);
+  for (const [key, upload] of unused) {
+    const { partitionId, rangeVersion, state, base, failure: error } = upload;
+    // An upload for a later map is no renewal.
+    if (state === 'holding' || state === 'uploading' || upload.mapVersion > cut.map.version)
+      continue;
+    const tail = chain.tails.get(partitionId);
+    const isCurrent = chain.bases.get(partitionId)?.rangeVersion === rangeVersion;
+    if (state === 'failed') {
+      chain.origin.observe({ level: 'warn', name: 'backup-base-failed', fields: { error } });
+      chain.renewalRunMs = runMs + Math.min(tailMsMax, renewalPauseMs);
+    }
+    if (state !== 'stored' || !isCurrent || !tail || !base) unused.delete(key);
+    else if (tail.index >= base.index) {
+      adopt(chain, upload);
+      const rest = { ...tail, fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
+      if (tail.index === base.index) chain.tails.delete(partitionId);
+      else chain.tails.set(partitionId, rest);
+    }
+  }
+  for (const { partitionId, byteLength, fromRunMs } of chain.tails.values()) {
+    if (runMs < chain.renewalRunMs || unused.size + chain.awaited.size >= uploadsMax) return;
+    const baseBytes = chain.bases.get(partitionId)?.byteLength ?? 0;
+    const isLong = byteLength >= Math.max(recordLimits.tailBytesMin, 2 * baseBytes);
+    if (isLong || runMs - fromRunMs >= tailMsMax) beginUpload(chain, cut, partitionId);
+  }
+}
+
+/** @returns false if the record is full, or a partition has turned out to be broken */
+async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise<boolean> {
+  const { origin, objects } = chain;
+  for (const [partitionId, throughIndex] of cut.indexes) {
+    const afterIndex = shippedIndex(chain, partitionId);
+    if (afterIndex === throughIndex) continue;
+    const range = { partitionId, afterIndex, throughIndex };
+    for await (const entries of origin.entries(range, objects.signal)) {
+      addEntries(chain, draft, { partitionId, entries });
+      if (draft.byteLength >= recordLimits.bytes) return false;
+    }
+    if (shippedIndex(chain, partitionId) === throughIndex) continue;
+    origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
+    chain.broken.add(partitionId);
+  }
+  return chain.broken.size === 0;
+}
+
+function addEntries(
+  chain: Chain,
+  draft: Draft,
+  { partitionId, entries }: { readonly partitionId: PartitionId; entries: readonly Entry[] },
+): void {
+  const runs = Buffer.concat(encodeRuns(entries));
+  draft.logs.push({ partitionId, runs });
+  draft.byteLength += runs.byteLength;
+  const last = must(entries.at(-1), 'no page is empty');
+  const first = { fromSequence: draft.sequence, fromRunMs: runMsOf(chain), byteLength: 0 };
+  const tail = chain.tails.get(partitionId) ?? first;
+  chain.tails.set(partitionId, {
+    ...tail,
+    partitionId,
+    byteLength: tail.byteLength + runs.byteLength,
+    index: last.index,
+    checksum: crc32(payloadOf(last)),
+  });
+  for (const entry of entries) {
+    const timestamp = chain.origin.timestampOf(entry);
+    if (timestamp !== undefined) return noteChange(chain, timestampWallMs(timestamp));
+  }
+}
+
+/** Notes a write that the last cut lacks. @param timeMs undefined if it is unknown */
+function noteChange(chain: Chain, timeMs: number | undefined): void {
+  chain.changedMs = Math.min(chain.changedMs ?? Infinity, timeMs ?? chain.timeMs);
+}
+
+function addCut(chain: Chain, draft: Draft, added: Draft['cuts'][number]): void {
+  const { cut, timeMs } = added;
+  draft.cuts.push(added);
+  chain.spans = withCut(chain.spans, { sequence: draft.sequence, timeMs }, chain);
+  chain.isJoined = true;
+  chain.timeMs = timeMs;
+  chain.changedMs = undefined;
+  chain.lastCut = cut;
+}
+
+/** Whether the chain has something that the cut lacks. */
+export function isBehind(chain: Chain, cut: TakenCut): boolean {
+  if (cut.map.version < (chain.map?.version ?? 0)) return true;
+  return [...cut.indexes].some(([partitionId, index]) => index < shippedIndex(chain, partitionId));
+}
+
+/**
+ * Whether the chain comes from this cluster's logs, as far as they still reach. A copy of the
+ * cluster's disks has the same id, but from some index on other entries.
+ */
+export async function isOwnHistory(chain: Chain, cut: TakenCut): Promise<boolean> {
+  if (isBehind(chain, cut)) return false;
+  for (const { partitionId, index, checksum } of chain.tails.values()) {
+    if (!cut.indexes.has(partitionId)) continue;
+    const range = { partitionId, afterIndex: index - 1, throughIndex: index };
+    for await (const [entry] of chain.origin.entries(range, chain.objects.signal))
+      if (entry !== undefined && crc32(payloadOf(entry)) !== checksum) return false;
+  }
+  return true;
+}

@@ -1,0 +1,60 @@
+// Keeps the spans of a backup: which of its cuts can be restored, and where the gaps between them
+// are. Pure functions.
+
+import { gapMsMin, type Span, spansMax } from './format.ts';
+
+export interface CutPlace {
+  readonly sequence: number;
+  readonly timeMs: number;
+}
+
+/** A clock that goes back by less only makes the following cuts seem a little later. */
+const backMsMax = 60_000;
+
+/** The time of a cut that the clock puts at `wallMs`. It is below `lastMs` only after a leap. */
+export function timeAfter(lastMs: number, wallMs: number): number {
+  return wallMs < lastMs - backMsMax ? wallMs : Math.max(wallMs, lastMs + 1);
+}
+
+/**
+ * @param changedMs when the first write was made that the cut before lacks, if there is one
+ * @param isJoined whether the cut before is the last of `spans`
+ */
+export function withCut(
+  spans: readonly Span[],
+  { sequence, timeMs }: CutPlace,
+  { changedMs = timeMs, isJoined }: { changedMs: number | undefined; isJoined: boolean },
+): readonly Span[] {
+  const end = { throughSequence: sequence, throughMs: timeMs, untilMs: timeMs };
+  const next = { fromSequence: sequence, fromMs: timeMs, ...end };
+  const last = spans.at(-1);
+  if (last === undefined || !isJoined || timeMs < last.throughMs)
+    return [...spans, next].slice(-spansMax);
+  const untilMs = Math.max(last.throughMs, changedMs);
+  if (timeMs - untilMs <= gapMsMin) return spans.with(-1, { ...last, ...end });
+  return [...spans.with(-1, { ...last, untilMs }), next].slice(-spansMax);
+}
+
+/** The spans from a cut in one of them on. */
+export function fromCut(spans: readonly Span[], floor: CutPlace): readonly Span[] {
+  return spans
+    .filter(({ throughSequence }) => throughSequence >= floor.sequence)
+    .map((span) =>
+      span.fromSequence < floor.sequence
+        ? { ...span, fromSequence: floor.sequence, fromMs: floor.timeMs }
+        : span,
+    );
+}
+
+/**
+ * The span whose cuts stand for a time; undefined within a gap, and before the first. If the clock
+ * was set back, a time may have been twice, and the later span counts.
+ */
+export function spanAt(spans: readonly Span[], timeMs: number): Span | undefined {
+  const last = spans.at(-1);
+  const begun = spans.filter(({ fromMs }) => fromMs <= timeMs);
+  return (
+    begun.findLast(({ untilMs }) => timeMs <= untilMs + gapMsMin) ??
+    begun.find((span) => span === last)
+  );
+}

@@ -1,0 +1,132 @@
+// Copies partitions into the store as bases. A copy is held as soon as it is wanted, because only
+// later cuts can use it, and is uploaded when its turn comes.
+
+import type { PartitionId } from '../ports/wal.ts';
+import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
+import { damagedObject, type Objects, putObject } from './objects.ts';
+import type { HeldBase, Origin, WantedBase } from './origin.ts';
+
+/** Snapshots that are taken at a time, and uploads that run at a time. */
+export const uploadsMax = 2;
+const pieceBytesMin = 8_388_608;
+
+interface WantedUpload extends WantedBase {
+  /** No record before this one has an entry after the base. */
+  readonly sequence: number;
+  /** Of the cut for which it is wanted. */
+  readonly mapVersion: number;
+  readonly machineVersion: number;
+}
+
+export interface Upload extends WantedUpload {
+  /** Resolves when `state` has left `holding`. */
+  readonly held: Promise<void>;
+  /** `gone`: the partition no longer has this version of its range. */
+  state: 'holding' | 'uploading' | 'stored' | 'gone' | 'failed';
+  /** From `uploading` on. */
+  base: Base | undefined;
+  failure: unknown;
+}
+
+export interface Uploads {
+  readonly origin: Origin;
+  readonly objects: Objects;
+  /** Those that the layout does not name yet; at most one for each version of a partition. */
+  readonly unused: Map<`${PartitionId} ${number}`, Upload>;
+  readonly holding: Gate;
+  readonly sending: Gate;
+  /** Called when an upload has ended in any way. */
+  readonly onEnd: () => void;
+}
+
+type Gate = <Result>(work: () => Promise<Result>) => Promise<Result>;
+
+export function newUploads(given: Pick<Uploads, 'origin' | 'objects' | 'onEnd'>): Uploads {
+  return { ...given, unused: new Map(), holding: newGate(), sending: newGate() };
+}
+
+export function keyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} ${number}` {
+  return `${wanted.partitionId} ${wanted.rangeVersion}`;
+}
+
+/** The unused upload of this version of the partition, which is begun if there is none. */
+export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
+  const known = uploads.unused.get(keyOf(wanted));
+  if (known !== undefined) return known;
+  const { promise: held, resolve } = Promise.withResolvers<void>();
+  const upload: Upload = { ...wanted, held, state: 'holding', base: undefined, failure: undefined };
+  uploads.unused.set(keyOf(wanted), upload);
+  const run = async (): Promise<void> => {
+    const { origin, objects } = uploads;
+    const { partitionId, rangeVersion, index, machineVersion } = wanted;
+    const copy = await uploads.holding(() =>
+      origin.hold({ partitionId, rangeVersion, index }, objects.signal),
+    );
+    upload.state = copy === undefined ? 'gone' : 'uploading';
+    if (copy === undefined) return;
+    const { pieces: _, free, ...facts } = copy;
+    const name = stateName(wanted.sequence, `p${partitionId}-${origin.unique()}`);
+    const sizes = { pieceCount: 0, byteLength: 0 };
+    const base = { ...facts, partitionId, rangeVersion, machineVersion, name, ...sizes };
+    upload.base = base;
+    resolve();
+    const stored = await uploads.sending(() => send(objects, base, copy)).finally(free);
+    upload.base = { ...base, ...stored };
+    upload.state = 'stored';
+  };
+  void run()
+    .catch((error: unknown) => {
+      upload.state = 'failed';
+      upload.failure = error;
+    })
+    .finally(() => {
+      resolve();
+      uploads.onEnd();
+    });
+  return upload;
+}
+
+async function send(
+  given: Objects,
+  base: Base,
+  copy: HeldBase,
+): Promise<Pick<Base, 'pieceCount' | 'byteLength'>> {
+  // The copy of a log holds that log without a bound, so it does not wait for a store that is away.
+  const objects = base.content.kind === 'log' ? { ...given, mayRepeat: () => false } : given;
+  let pieceCount = 0;
+  let byteLength = 0;
+  let gathered: Uint8Array[] = [];
+  let gatheredBytes = 0;
+  const put = async (isLast: boolean): Promise<void> => {
+    const name = pieceName(base, pieceCount++);
+    const piece: Piece = { pieceCount: isLast ? pieceCount : 0, bytes: Buffer.concat(gathered) };
+    byteLength += gatheredBytes;
+    [gathered, gatheredBytes] = [[], 0];
+    if (!(await putObject(objects, name, pieceCodec, piece)))
+      throw damagedObject(objects, name, 'was written by another program');
+  };
+  for await (const { bytes } of copy.pieces()) {
+    if (gatheredBytes >= pieceBytesMin) await put(false);
+    gathered.push(bytes);
+    gatheredBytes += bytes.byteLength;
+  }
+  await put(true);
+  return { pieceCount, byteLength };
+}
+
+/** Runs `uploadsMax` works at a time, in the order of the calls. */
+function newGate(): Gate {
+  const waiting: (() => void)[] = [];
+  let runningCount = 0;
+  return async (work) => {
+    if (runningCount < uploadsMax) runningCount += 1;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    try {
+      return await work();
+    } finally {
+      const next = waiting.shift();
+      if (next === undefined) runningCount -= 1;
+      else next();
+    }
+  };
+}

@@ -1,0 +1,54 @@
+// What the command line says of backups: their times, and what a check has found.
+
+import { durationText } from '../../base/wording.ts';
+import type { BackupStatus, RestoreResult } from '../../index.ts';
+import { linesText } from '../terminal/table.ts';
+
+export interface ListingJson {
+  readonly clusterId: string;
+  readonly periods: readonly { readonly from: string; readonly until: string }[];
+}
+
+export interface CheckJson extends ListingJson {
+  readonly cutCount: number;
+  readonly damagedCount: number;
+  readonly problems: readonly string[];
+}
+
+export function listingText({ clusterId, periods }: ListingJson): string {
+  const lines = periods.flatMap(({ from, until }, at) => {
+    const gapMs = Date.parse(from) - Date.parse(periods[at - 1]?.until ?? '');
+    const gap = gapMs >= 0 ? `  a gap of ${durationText(gapMs)}` : '  the clock was set back';
+    return [...(at > 0 ? [gap] : []), from === until ? `  ${from}` : `  ${from} to ${until}`];
+  });
+  const times = periods.length > 0 ? 'these times' : 'no time';
+  return linesText([`the backup of cluster ${clusterId} can be restored to ${times}`, ...lines]);
+}
+
+export function checkText(check: CheckJson): string {
+  const { cutCount, damagedCount, problems } = check;
+  const cuts = cutCount === 1 ? '1 cut' : `${cutCount} cuts`;
+  const verdict = problems.length === 0 ? 'all is sound' : `${damagedCount} cannot be restored`;
+  return linesText([`checked ${cuts}: ${verdict}`, ...problems]) + listingText(check);
+}
+
+/** @param memberCount of the new cluster */
+export function cutText({ time, versions }: RestoreResult, memberCount: number): string {
+  const at = time.toISOString();
+  return linesText([
+    `chose the cut of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,
+    ...versions.map(({ machine, oldest, newest }) => {
+      const needed = oldest === newest ? `version ${oldest}` : `versions ${oldest} to ${newest}`;
+      return `the first start needs ${needed} of ${machine}`;
+    }),
+  ]);
+}
+
+/** For the status of a node, whose JSON has `null` for what is unknown. */
+export function backupLines(backup: BackupStatus | undefined): string[] {
+  if (backup === undefined) return [];
+  const { to, ageMs, newestCutMs, failure } = backup;
+  const cut = newestCutMs ? `newest cut ${new Date(newestCutMs).toISOString()}` : 'no cut yet';
+  const line = `backup: ${to}, ${cut}, at most ${durationText(ageMs)} behind`;
+  return failure ? [line, `the backup waits: ${failure}`] : [line];
+}

@@ -1,0 +1,181 @@
+// Tells which times of a backup can be restored: by its newest record, or by reading every object
+// that any of its cuts needs, each once.
+
+import { type Base, gapMsMin, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
+import { getObject, getRecord, type Objects } from '../../backup/objects.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { entriesOf, fetchRecords, piecesOf } from './continuous-source.ts';
+import { openBackup } from './directory.ts';
+import { keptAlive, type OpenedBackup, openPlace, type Place } from './opening.ts';
+import { singleSource } from './single-source.ts';
+import { readThrough } from './source.ts';
+
+/** Milliseconds since 1970, both inclusive. */
+export interface Period {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+export interface Listing {
+  readonly clusterId: string;
+  /** Between them are the gaps. The last ends with the newest cut. */
+  readonly periods: readonly Period[];
+}
+
+/** The periods are those whose cuts were found sound. */
+export interface Check extends Listing {
+  readonly cutCount: number;
+  readonly damagedCount: number;
+  /** The first few. */
+  readonly problems: readonly string[];
+}
+
+const problemsMax = 20;
+
+/** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
+export function listBackup(place: Place): Promise<Listing> {
+  return keptAlive(async () => listingOf(await openPlace(place)));
+}
+
+async function listingOf(backup: OpenedBackup): Promise<Listing> {
+  if (backup.kind === 'continuous')
+    return { clusterId: backup.head.clusterId, periods: joined(backup.head.spans) };
+  const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
+  const timeMs = timestampWallMs(timestamp);
+  return { clusterId, periods: [{ fromMs: timeMs, untilMs: timeMs }] };
+}
+
+/** A short stretch between two spans is no gap: the cut before it stands for it. */
+function joined(spans: readonly Period[]): Period[] {
+  const periods: Period[] = [];
+  for (const { fromMs, untilMs } of spans) {
+    const last = periods.at(-1);
+    const isNear = last && fromMs >= last.untilMs && fromMs - last.untilMs <= gapMsMin;
+    periods.push({ fromMs: isNear ? (periods.pop()?.fromMs ?? fromMs) : fromMs, untilMs });
+  }
+  return periods;
+}
+
+/** @throws as `listBackup`; BACKUP_CORRUPT also for any damage to a single backup */
+export function checkBackup(place: Place, onProgress?: (share: number) => void): Promise<Check> {
+  return keptAlive(async () => {
+    const backup = await openPlace(place);
+    const listing = await listingOf(backup);
+    if (backup.kind === 'continuous')
+      return { ...listing, ...(await checkSpans(backup.objects, backup.head.spans, onProgress)) };
+    await readThrough(await singleSource(await openBackup(backup.directory)));
+    return { ...listing, cutCount: 1, damagedCount: 0, problems: [] };
+  });
+}
+
+interface Reading {
+  readonly objects: Objects;
+  readonly problems: string[];
+  /** The entries of each partition that the records so far have without a hole. */
+  readonly logs: Map<PartitionId, { readonly afterIndex: LogIndex; index: LogIndex }>;
+  /** The last record that could not be read. */
+  lostSequence: number;
+  /** The last layout, if it and all its bases are sound. */
+  layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
+  /** Whether each base is sound, by its name. */
+  readonly bases: Map<string, boolean>;
+}
+
+export async function checkSpans(
+  objects: Objects,
+  spans: readonly Span[],
+  onProgress?: (share: number) => void,
+): Promise<Omit<Check, 'clusterId'>> {
+  const reading: Reading = {
+    objects,
+    problems: [],
+    logs: new Map(),
+    lostSequence: 0,
+    layout: undefined,
+    bases: new Map(),
+  };
+  const [firstSequence, lastSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
+  const first = await getRecord(objects, firstSequence ?? 1).catch(() => undefined);
+  const fromSequence = first?.neededSequence ?? firstSequence ?? 1;
+  const periods: { readonly span: Span; readonly fromMs: number; untilMs: number }[] = [];
+  let [cutCount, damagedCount, sequence, isBroken] = [0, 0, fromSequence - 1, false];
+  for (const fetched of fetchRecords(objects, fromSequence, lastSequence ?? 0)) {
+    sequence += 1;
+    onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
+    const record = await noting(reading, async () => {
+      for (const { partitionId, runs } of (await fetched).logs)
+        for await (const run of entriesOf(runs, sequence)) noteRun(reading, partitionId, run);
+      return fetched;
+    });
+    if (record === undefined) [reading.lostSequence, isBroken] = [sequence, true];
+    for (const { timeMs, indexes } of record?.cuts ?? []) {
+      const span = spans.find((each) => isWithin(each, sequence, timeMs));
+      if (span === undefined || record === undefined) continue;
+      const bases = (await soundLayout(reading, record.layout))?.bases;
+      const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
+      const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
+        const { afterIndex = Infinity, index = 0 } = reading.logs.get(partitionId) ?? {};
+        const isWhole = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
+        return from > reading.lostSequence && isWhole && index >= (indexes[at] ?? Infinity);
+      });
+      cutCount += 1;
+      const last = periods.at(-1);
+      const untilMs = timeMs === span.throughMs ? span.untilMs : timeMs;
+      if (bases === undefined || !hasEntries) damagedCount += 1;
+      else if (last?.span === span && !isBroken) last.untilMs = untilMs;
+      else periods.push({ span, fromMs: timeMs, untilMs });
+      isBroken = bases === undefined || !hasEntries;
+    }
+  }
+  const { problems } = reading;
+  if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
+  const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
+  return { periods: problems.length > 0 ? sound : joined(sound), cutCount, damagedCount, problems };
+}
+
+function isWithin(span: Span, sequence: number, timeMs: number): boolean {
+  if (sequence < span.fromSequence || sequence > span.throughSequence) return false;
+  return timeMs >= span.fromMs && timeMs <= span.throughMs;
+}
+
+function noteRun({ logs }: Reading, id: PartitionId, run: readonly { index: LogIndex }[]): void {
+  const afterIndex = (run[0]?.index ?? 0) - 1;
+  const log = logs.get(id);
+  const start = log?.index === afterIndex ? log.afterIndex : afterIndex;
+  logs.set(id, { afterIndex: start, index: afterIndex + run.length });
+}
+
+async function soundLayout(reading: Reading, name: string): Promise<Layout | undefined> {
+  if (reading.layout?.name === name) return reading.layout.sound;
+  let sound = await noting(reading, () => getObject(reading.objects, name, layoutCodec));
+  for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
+  reading.layout = { name, sound };
+  return sound;
+}
+
+async function isSound(reading: Reading, base: Base): Promise<boolean> {
+  const read = async (): Promise<boolean> => {
+    for await (const _ of piecesOf(reading.objects, base, (bytes) => bytes));
+    return true;
+  };
+  const isWhole = reading.bases.get(base.name) ?? (await noting(reading, read)) ?? false;
+  reading.bases.set(base.name, isWhole);
+  return isWhole;
+}
+
+/** Undefined if `read` has met damage, which is noted. */
+async function noting<Value>(
+  { problems }: Reading,
+  read: () => Promise<Value>,
+): Promise<Value | undefined> {
+  try {
+    return await read();
+  } catch (error) {
+    if (!isKommanderError(error, 'BACKUP_CORRUPT')) throw error;
+    if (problems.length < problemsMax) problems.push(String(error.details.reason));
+    return undefined;
+  }
+}

@@ -1,0 +1,193 @@
+// Finds the cut of a continuous backup that stands for a time, and reads it as the source of a
+// restore: the bases of its layout, and then the entries in the records since.
+
+import {
+  type BackupRecord,
+  type Base,
+  type Layout,
+  layoutCodec,
+  pieceCodec,
+  pieceName,
+  type RecordedCut,
+  recordName,
+  type Span,
+} from '../../backup/format.ts';
+import { damagedObject, getObject, getRecord, type Objects } from '../../backup/objects.ts';
+import { spanAt } from '../../backup/spans.ts';
+import { invalidOption, type KommanderError } from '../../base/errors.ts';
+import { bytesOf } from '../../node/shared/formats/backup.ts';
+import type { Entry } from '../../raft/types.ts';
+import { type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
+
+/** Records that are fetched at a time. */
+const fetchesMax = 8;
+
+export interface FoundCut {
+  readonly record: BackupRecord;
+  readonly cut: RecordedCut;
+}
+
+/**
+ * The last cut up to a time.
+ * @throws INVALID_OPTION the time is before the first cut, or within a gap
+ */
+export async function findCut(
+  objects: Objects,
+  spans: readonly Span[],
+  timeMs: number | undefined,
+): Promise<FoundCut> {
+  const span = timeMs === undefined ? spans.at(-1) : spanAt(spans, timeMs);
+  if (span === undefined) throw notRestorable(spans, timeMs ?? 0);
+  const wantedMs = Math.min(timeMs ?? Infinity, span.throughMs);
+  let [low, high] = [span.fromSequence, span.throughSequence];
+  if (wantedMs === span.throughMs) low = high;
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    if ((await getRecord(objects, middle)).timeMs < wantedMs) low = middle + 1;
+    else high = middle;
+  }
+  const isEarlier = (cut: RecordedCut): boolean => cut.timeMs <= wantedMs;
+  let record = await getRecord(objects, low);
+  if (!record.cuts.some(isEarlier)) record = await getRecord(objects, record.previousSequence);
+  const cut = record.cuts.findLast(isEarlier);
+  if (cut === undefined) throw damagedObject(objects, recordName(low), 'lacks a listed cut');
+  return { record, cut };
+}
+
+function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
+  const shown = (ms: number): string => new Date(ms).toISOString();
+  const before = spans.findLast(({ fromMs }) => fromMs <= timeMs);
+  const after = spans.find(({ fromMs }) => fromMs > timeMs);
+  const nearest = [before?.throughMs ?? [], after?.fromMs ?? []].flat().map(shown).join(' or ');
+  const where = before === undefined ? 'before the first cut' : 'within a gap';
+  return invalidOption('at', `is ${shown(timeMs)}, ${where} of the backup; choose ${nearest}`);
+}
+
+/** @param onProgress hears the share that is read */
+export async function continuousSource(
+  objects: Objects,
+  { record, cut }: FoundCut,
+  onProgress: (share: number) => void = () => {},
+): Promise<RestoreSource> {
+  const layout = await getObject(objects, record.layout, layoutCodec);
+  const indexes = new Map(record.tails.map((tail, at) => [tail.partitionId, cut.indexes[at]]));
+  const copies = layout.bases.map((base) => ({
+    base,
+    copy: copyOf(base, indexes.get(base.partitionId) ?? base.index),
+  }));
+  const totalBytes = [...layout.bases.map(sizeOf), ...record.tails.map((tail) => tail.byteLength)];
+  const shareOfByte = 1 / totalBytes.reduce((a, b) => a + b, 1);
+  return {
+    origin: `${record.clusterId} ${record.sequence} ${cut.timestamp}`,
+    timestamp: layout.bases.reduce((max, base) => Math.max(max, base.timestamp), cut.timestamp),
+    map: layout.map,
+    copies: [systemCopy(layout), ...copies.map(({ copy }) => copy)],
+    async *contents() {
+      let share = 0;
+      const count = (bytes: Uint8Array): Uint8Array => {
+        share += bytes.byteLength * shareOfByte;
+        onProgress(Math.min(share, 0.99));
+        return bytes;
+      };
+      for (const { base, copy } of copies) {
+        const pieces = piecesOf(objects, base, count);
+        yield { copy, pieces: copy.state && pieces };
+        if (copy.state !== undefined) continue;
+        for await (const entries of runsIn(bytesOf(pieces), copy.file)) yield { copy, entries };
+      }
+      yield* tailsOf(objects, record, { copies, count });
+      onProgress(1);
+    },
+  };
+}
+
+function sizeOf({ content, byteLength }: Base): number {
+  if (content.kind === 'log') return byteLength;
+  return content.parts.reduce((sum, part) => sum + part.byteLength, 0);
+}
+
+function systemCopy({ system: { index, term, timestamp, gaps } }: Layout): SourceCopy {
+  const place = { baseIndex: index, baseTerm: term, index, timestamp, gaps };
+  return { partitionId: 0, file: 'the layout', ...place, state: undefined, machineVersion: 0 };
+}
+
+function copyOf(base: Base, index: number): SourceCopy {
+  const { partitionId, gaps, timestamp, content, machineVersion } = base;
+  const file = `the log of partition ${partitionId}`;
+  const place = { partitionId, file, gaps, index, timestamp, machineVersion };
+  if (content.kind === 'log')
+    return { ...place, baseIndex: content.baseIndex, baseTerm: content.baseTerm, state: undefined };
+  const state = { machineIndex: content.machineIndex, parts: content.parts };
+  return { ...place, baseIndex: base.index, baseTerm: base.term, state };
+}
+
+/** The content of a base. The next piece is fetched while one is used. @throws BACKUP_CORRUPT */
+export async function* piecesOf(
+  objects: Objects,
+  base: Base,
+  count: (bytes: Uint8Array) => Uint8Array,
+): AsyncGenerator<Uint8Array, undefined> {
+  let next = getObject(objects, pieceName(base, 0), pieceCodec);
+  let byteLength = 0;
+  for (let at = 1, isLast = false; !isLast; at++) {
+    const { bytes, pieceCount } = await next;
+    isLast = pieceCount > 0;
+    if (!isLast) next = awaitedLater(getObject(objects, pieceName(base, at), pieceCodec));
+    byteLength += bytes.byteLength;
+    yield count(bytes);
+  }
+  if (base.content.kind === 'state' && byteLength !== sizeOf(base))
+    throw damagedObject(objects, base.name, `has ${byteLength} bytes, expected ${sizeOf(base)}`);
+}
+
+async function* tailsOf(
+  objects: Objects,
+  last: BackupRecord,
+  given: {
+    readonly copies: readonly { readonly base: Base; readonly copy: SourceCopy }[];
+    readonly count: (bytes: Uint8Array) => Uint8Array;
+  },
+): AsyncGenerator<Content, undefined> {
+  const copies = new Map(given.copies.map((each) => [each.base.partitionId, each]));
+  const firsts = new Map(last.tails.map((tail) => [tail.partitionId, tail.fromSequence]));
+  const firstSequence = [...firsts.values()].reduce((a, b) => Math.min(a, b), Infinity);
+  for (const fetched of fetchRecords(objects, firstSequence, last.sequence)) {
+    const { sequence, logs } = await fetched;
+    for (const { partitionId, runs } of logs) {
+      const { base, copy } = copies.get(partitionId) ?? {};
+      if (!base || !copy || sequence < (firsts.get(partitionId) ?? Infinity)) continue;
+      for await (const run of entriesOf(given.count(runs), sequence)) {
+        const entries = run.filter(({ index }) => index > base.index && index <= copy.index);
+        if (entries.length > 0) yield { copy, entries };
+      }
+    }
+  }
+}
+
+/** The runs in a log of a record. */
+export function entriesOf(runs: Uint8Array, sequence: number): AsyncIterable<readonly Entry[]> {
+  async function* whole(): AsyncGenerator<Uint8Array> {
+    yield runs;
+  }
+  return runsIn(bytesOf(whole()), recordName(sequence));
+}
+
+/** Records in order, of which the next few are always under way. Both bounds are inclusive. */
+export function* fetchRecords(
+  objects: Objects,
+  fromSequence: number,
+  throughSequence: number,
+): Generator<Promise<BackupRecord>, undefined> {
+  const fetching: Promise<BackupRecord>[] = [];
+  for (let sequence = fromSequence; sequence <= throughSequence; sequence++) {
+    fetching.push(awaitedLater(getRecord(objects, sequence)));
+    if (fetching.length === fetchesMax) yield* fetching.splice(0, 1);
+  }
+  yield* fetching;
+}
+
+/** A failure reaches whoever awaits the promise, and is dropped if the reading ends before. */
+function awaitedLater<Value>(promise: Promise<Value>): Promise<Value> {
+  promise.catch(() => {});
+  return promise;
+}

@@ -1,0 +1,84 @@
+// Opens the backup at a location, which may be a single backup or a continuous one. The code of
+// continuous backups is loaded with this file.
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { BackupRecord } from '../../backup/format.ts';
+import { newestRecord, type Objects } from '../../backup/objects.ts';
+import { locationRule } from '../../backup/options.ts';
+import { openStore } from '../../backup/stores/open.ts';
+import { timeOf } from '../../backup/times.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { type OptionTable, settingsOf } from '../../base/option-table.ts';
+import { corruptBackup } from '../../node/shared/formats/backup.ts';
+import {
+  accessOptionTable,
+  type BackupAccess,
+  type BackupLocation,
+} from '../../ports/backup-store.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { continuousSource, findCut } from './continuous-source.ts';
+import { checkedSingle, manifestName } from './directory.ts';
+import type { ChosenSource } from './source.ts';
+
+/** Calls of the store that may fail in a row, within about six seconds. */
+const attemptsMax = 7;
+
+export interface Place extends BackupAccess {
+  readonly from: BackupLocation;
+}
+
+export type OpenedBackup =
+  | { readonly kind: 'single'; readonly directory: string }
+  | { readonly kind: 'continuous'; readonly objects: Objects; readonly head: BackupRecord };
+
+const placeOptionTable: OptionTable<Place> = { from: locationRule, ...accessOptionTable };
+
+/** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
+export async function openPlace(place: Place): Promise<OpenedBackup> {
+  const { from: location, ...access } = settingsOf(placeOptionTable, place);
+  const opened = await openStore({ location, access, option: 'from', clock: systemClock });
+  const isPath = typeof location === 'string' && !location.includes('://');
+  if (isPath && !['records', 'states'].some((name) => existsSync(join(location, name))))
+    return { kind: 'single', directory: location };
+  const objects: Objects = {
+    ...opened,
+    clock: systemClock,
+    timeoutMs: Number(access.timeoutMs),
+    signal: new AbortController().signal,
+    mayRepeat: (_, count) => count < attemptsMax,
+  };
+  const head = await newestRecord(objects);
+  if (head === undefined || head.spans.length === 0)
+    throw corruptBackup(`${opened.title} has no cut yet that can be restored`);
+  return { kind: 'continuous', objects, head };
+}
+
+/** Timers do not keep a process alive, so one that waits for its next attempt would end. */
+export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Result> {
+  const hold = systemClock.keepAlive?.();
+  return await work().finally(() => hold?.cancel());
+}
+
+/** The cut that stands for `at`; without it, the newest. @throws as `openPlace` */
+export async function openSource(
+  { at, ...place }: Place & { readonly at?: Date | string | undefined },
+  onProgress?: (share: number) => void,
+): Promise<ChosenSource> {
+  const atMs = at === undefined ? undefined : millisecondsOf(at);
+  const backup = await openPlace(place);
+  if (backup.kind === 'single') {
+    if (at === undefined || !existsSync(join(backup.directory, manifestName)))
+      return checkedSingle(backup.directory, onProgress);
+    throw invalidOption('at', 'has no effect on a single backup, which has one time; leave it out');
+  }
+  const found = await findCut(backup.objects, backup.head.spans, atMs);
+  const source = await continuousSource(backup.objects, found, onProgress);
+  return { source, timeMs: found.cut.timeMs };
+}
+
+function millisecondsOf(at: unknown): number {
+  if (typeof at === 'string') return timeOf(at);
+  if (at instanceof Date && at.getTime() >= 0) return at.getTime();
+  throw invalidOption('at', 'is not valid; expected a Date, or a time as text');
+}

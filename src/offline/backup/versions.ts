@@ -1,0 +1,53 @@
+// Finds out, while a source is read, which versions of the services its replay goes through.
+
+import { decode } from '../../base/codec.ts';
+import { machineField } from '../../cluster/partition-map.ts';
+import { isWrite } from '../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
+import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
+import { serviceStepCodec } from '../../ports/service-steps.ts';
+import type { Entry } from '../../raft/types.ts';
+import { decodeChecked, type RestoreSource, type SourceCopy } from './source.ts';
+
+export interface NeededVersions {
+  /** Its name, or `stateMachine`. */
+  readonly machine: string;
+  /** Both inclusive. */
+  readonly oldest: number;
+  readonly newest: number;
+}
+
+/** `versions` is complete once the contents of the returned source are read. */
+export function notingVersions(source: RestoreSource): {
+  readonly source: RestoreSource;
+  versions(): NeededVersions[];
+} {
+  const needed = new Map<string, NeededVersions>();
+  const note = ({ partitionId }: SourceCopy, version: number): void => {
+    if (version === 0) return;
+    const { machine = 'stateMachine' } = machineField(source.map, partitionId);
+    const { oldest = version, newest = version } = needed.get(machine) ?? {};
+    const range = { oldest: Math.min(oldest, version), newest: Math.max(newest, version) };
+    needed.set(machine, { machine, ...range });
+  };
+  const contents: RestoreSource['contents'] = async function* () {
+    for await (const content of source.contents()) {
+      const { copy } = content;
+      // A single backup does not tell the versions of its states.
+      if (copy.machineVersion !== undefined) {
+        if (!('entries' in content)) note(copy, copy.machineVersion);
+        else for (const entry of content.entries) note(copy, versionIn(copy, entry));
+      }
+      yield content;
+    }
+  };
+  return { source: { ...source, contents }, versions: () => [...needed.values()] };
+}
+
+/** 0 unless the entry gives its partition a version. */
+function versionIn({ file }: SourceCopy, entry: Entry): number {
+  if (!isSystemType(entry) || !isWrite(entry) || payloadType(entry) !== systemTypes.service)
+    return 0;
+  const step = decodeChecked(file, () => decode(serviceStepCodec, decodePayload(entry).data));
+  return 'version' in step ? step.version : 0;
+}

@@ -1,0 +1,298 @@
+// A continuous backup of a running cluster: what it can be restored to, what it does while its
+// store is away or damaged, and whom it refuses.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { waitingLimits } from '../../src/backup/cuts.ts';
+import { recordLimits } from '../../src/backup/records.ts';
+import type { BackupOptions } from '../../src/index.ts';
+import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
+import { restoreBackup } from '../../src/offline/backup/restore.ts';
+import type { Clock } from '../../src/ports/clock.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
+import { membersOf, opened, textsOf, write } from '../support/backups.ts';
+import { type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
+import { withoutSkips } from '../support/earlier-version.ts';
+import { type Hazard, type MemoryStore, memoryStore } from '../support/memory-store.ts';
+import {
+  type NodeCluster,
+  type NodeClusterOptions,
+  nodeCluster,
+  text,
+} from '../support/node-cluster.ts';
+
+/** Long ticks, because these tests let many seconds pass. */
+const pace = { tickMs: 100, electionTicks: 5 };
+
+function settingsFor(to: MemoryStore, more: Partial<BackupOptions> = {}) {
+  return { ...pace, backup: { to, ...more } };
+}
+
+/** A store whose calls fail while `isAway`. */
+function fickleStore(): MemoryStore & { isAway: boolean } {
+  const hazard: Hazard = () => {
+    if (store.isAway) throw new Error('connection refused');
+  };
+  const store = { ...memoryStore(hazard), isAway: false };
+  return store;
+}
+
+const dateOf = ({ time }: { readonly time: Clock }): Date => new Date(time.wallMs());
+
+async function restoredAt(
+  { objects }: MemoryStore,
+  at: Date | undefined,
+  options: NodeClusterOptions = {},
+): Promise<NodeCluster> {
+  const fresh = nodeCluster({ seed: 2, nodes: 1, ...options });
+  const wal = fresh.seat('a').disk.attach(systemClock);
+  const from = memoryStore(undefined, objects);
+  const { partitions } = await restoreBackup({ from, at, wal, nodeId: 'a', members: membersOf(fresh) });
+  await fresh.open('a', { partitions });
+  return fresh;
+}
+
+async function textsAt(store: MemoryStore, at?: Date): Promise<readonly string[]> {
+  await using fresh = await restoredAt(store, at);
+  return textsOf(fresh, 'a');
+}
+
+/** The counts that the keys have after a restore. */
+async function countsAt(store: MemoryStore, at: Date): Promise<number[]> {
+  const machines: Counters[] = [];
+  const machine = (_: string, id: number): Counters => (machines[id] ??= counters());
+  await using fresh = await restoredAt(store, at, { machine });
+  return keys.map((key) => machines[fresh.node('a').partitionOf(key)]?.counts.get(key) ?? 0);
+}
+
+const backupOf = (cluster: NodeCluster, nodeId = 'a') => cluster.node(nodeId).status().backup;
+
+test('a backup is restored to a time, ships nothing while idle, and is complete after a close', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
+  const tooEarly = dateOf(cluster);
+  await write(cluster, 'good');
+  await cluster.run(2_000);
+  const [before, count] = [dateOf(cluster), store.objects.size];
+  await cluster.run(7_000);
+  assert.equal(store.objects.size, count);
+  assert.ok((backupOf(cluster)?.ageMs ?? Infinity) <= 1_000);
+  const idle = dateOf(cluster);
+  await cluster.run(1);
+  await write(cluster, 'mistake');
+  await cluster.close('a');
+  for (const at of [before, idle]) assert.deepEqual(await textsAt(store, at), ['good']);
+  assert.deepEqual(await textsAt(store), ['good', 'mistake']);
+  assert.equal((await listBackup({ from: store })).periods.length, 1);
+  await assert.rejects(textsAt(store, tooEarly), {
+    code: 'INVALID_OPTION',
+    message: /before the first cut of the backup; choose 20/,
+  });
+});
+
+test('a backup follows a lost leader, a split, a merge and an outage of its store without a gap (slow)', async () => {
+  const store = fickleStore();
+  const settings = { ...settingsFor(store), checkpointEntries: 10, trailingEntries: 0 };
+  await using cluster = await counterCluster({ partitions: 2, settings });
+  await cluster.makeLeader('c', 0);
+  const node = cluster.node('a');
+  const times: Date[] = [];
+  for (const event of [
+    () => {},
+    () => cluster.crash('c'),
+    () => cluster.open('c'),
+    () => cluster.drive(node.splitPartition(1)),
+    () => Object.assign(store, { isAway: true }),
+    () => cluster.drive(node.mergePartitions(3, 2)),
+    () => {},
+    () => Object.assign(store, { isAway: false }),
+  ]) {
+    await event();
+    await cluster.run(1_500);
+    await cluster.countAll('a');
+    await cluster.run(2_500);
+    times.push(dateOf(cluster));
+  }
+  for (const [at, time] of times.entries())
+    assert.deepEqual(await countsAt(store, time), keys.map(() => at + 1));
+  const { periods, problems } = await checkBackup({ from: store });
+  assert.deepEqual([periods.length, problems], [1, []]);
+  for (const nodeId of cluster.nodeIds) assert.equal(backupOf(cluster, nodeId)?.failure, undefined);
+  await cluster.check();
+});
+
+test('while the store is away, every node tells, the log is held within its bound, and a gap is stated (slow)', async () => {
+  const store = fickleStore();
+  const bounded = settingsFor(store, { heldBytesMax: 4_096 });
+  await using cluster = await opened({ settings: { ...bounded, trailingEntries: 0 } });
+  await write(cluster, 'before');
+  await cluster.run(3_000);
+  store.isAway = true;
+  const long = 'x'.repeat(3_000);
+  const firstIndex = (): number => cluster.node('b').status().partitions[1]?.compactedIndex ?? 0;
+  const writeAndCompact = async (): Promise<void> => {
+    await write(cluster, long);
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(8_000);
+  };
+  await writeAndCompact();
+  const heldIndex = firstIndex();
+  assert.ok((backupOf(cluster, 'b')?.heldBytes ?? 0) > 3_000);
+  await writeAndCompact();
+  await writeAndCompact();
+  const inGap = dateOf(cluster);
+  await writeAndCompact();
+  assert.ok(firstIndex() > heldIndex);
+  for (const nodeId of cluster.nodeIds) {
+    const { findings } = await cluster.drive(cluster.node(nodeId).explain());
+    const finding = findings.find(({ cause }) => cause === 'backup-behind');
+    assert.match(finding?.evidence[0] ?? '', /connection refused/, nodeId);
+    const age = cluster.node(nodeId).metrics().find(({ name }) => name === 'kommander.backup.age');
+    assert.match(JSON.stringify(age?.points), /"value":3\d/);
+  }
+  store.isAway = false;
+  await cluster.run(5_000);
+  assert.ok((backupOf(cluster, 'b')?.ageMs ?? Infinity) < 3_000);
+  assert.equal((await listBackup({ from: store })).periods.length, 2);
+  await assert.rejects(textsAt(store, inGap), { message: /within a gap .*; choose \S+ or \S+$/ });
+  assert.deepEqual(await textsAt(store), ['before', long, long, long, long]);
+});
+
+test('old objects are deleted, and every time within keep can still be restored (slow)', async () => {
+  const store = memoryStore();
+  const settings = settingsFor(store, { keep: '10s' });
+  await using cluster = await opened({ nodes: 1, partitions: 2, settings });
+  await write(cluster, 'idle from now on', 2);
+  const times: Date[] = [];
+  for (let count = 0; count < 40; count++) {
+    await write(cluster, String(count));
+    await cluster.run(1_100);
+    times.push(dateOf(cluster));
+  }
+  for (let count = 31; count <= 40; count += 3) {
+    await using fresh = await restoredAt(store, times[count - 1]);
+    assert.equal(textsOf(fresh, 'a').length, count);
+    assert.deepEqual(textsOf(fresh, 'a', 2), ['idle from now on']);
+  }
+  await assert.rejects(textsAt(store, times[25]), { message: /before the first cut/ });
+  assert.ok(store.objects.size < 36, String(store.objects.size));
+  await cluster.run(30_000);
+  assert.equal((await textsAt(store)).length, 40, 'the newest cut stays for ever');
+});
+
+test('another cluster, and a copy of this one, write nothing to the place of a backup (slow)', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
+  await write(cluster, 'shared');
+  await cluster.run(2_000);
+  const goBack = cluster.seat('a').disk.image();
+  await write(cluster, 'original');
+  await cluster.run(2_000);
+  const names = [...store.objects.keys()];
+
+  await using other = await restoredAt(store, undefined, { settings: settingsFor(store) });
+  await write(other, 'other');
+  await other.run(3_000);
+  assert.match(backupOf(other)?.failure ?? '', /is that of cluster \w+, and nothing is written/);
+
+  await cluster.crash('a');
+  await goBack();
+  await cluster.open('a');
+  for (const name of ['copy', 'copy again']) await write(cluster, name);
+  await cluster.run(3_000);
+  assert.match(backupOf(cluster)?.failure ?? '', /continued by a copy of this cluster/);
+  assert.deepEqual([...store.objects.keys()], names);
+});
+
+test('a check finds any damaged object, and the shipper replaces what is missing (slow)', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store, { keep: '1m' }) });
+  for (const name of 'abc') {
+    await cluster.run(1_500);
+    await write(cluster, name);
+  }
+  await cluster.run(1_500);
+  const { cutCount, problems } = await checkBackup({ from: store });
+  assert.ok(cutCount >= 4 && problems.length === 0);
+  const [newest] = [...store.objects.keys()].sort();
+  for (const [name, bytes] of store.objects) {
+    const from = memoryStore(undefined, new Map(store.objects));
+    from.objects.set(name, bytes.with(-1, (bytes.at(-1) ?? 0) ^ 1));
+    if (name === newest) await assert.rejects(checkBackup({ from }), { code: 'BACKUP_CORRUPT' });
+    else assert.match((await checkBackup({ from })).problems[0] ?? '', /checksum/, name);
+  }
+  for (const name of store.objects.keys()) if (name.includes('-p1-')) store.objects.delete(name);
+  await assert.rejects(textsAt(store), { code: 'BACKUP_CORRUPT' });
+  await cluster.run(10_000);
+  assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'backup-damaged'));
+  assert.deepEqual(await textsAt(store), ['a', 'b', 'c']);
+});
+
+test('more entries than a record takes, and more cuts than may wait, are shipped after an outage (slow)', async (t) => {
+  const store = fickleStore();
+  for (const [limits, small] of [
+    [recordLimits, { bytes: 1_000, cutsMax: 2, tailBytesMin: 2_000 }],
+    [waitingLimits, { cutsMax: 6 }],
+  ] as const) {
+    const usual = { ...limits };
+    Object.assign(limits, small);
+    t.after(() => Object.assign(limits, usual));
+  }
+  const options = { nodes: 1, partitions: 2, machine: undefined };
+  await using cluster = await opened({ ...options, settings: settingsFor(store) });
+  await cluster.run(2_000);
+  for (let count = 0; count < 14; count++) {
+    store.isAway = count < 9;
+    for (const id of [1, 2]) await write(cluster, 'x'.repeat(count % 3 === 0 ? 1_500 : 1), id);
+    await cluster.run(1_000);
+  }
+  await cluster.close('a');
+  const { cutCount, problems } = await checkBackup({ from: store });
+  assert.ok(cutCount < 14 && problems.length === 0, `${cutCount} ${problems}`);
+  assert.ok([...store.objects.keys()].filter((name) => name.includes('-p1-')).length > 1);
+  await using fresh = await restoredAt(store, undefined, options);
+  await write(fresh, 'end');
+  const countEntries = async (): Promise<number> => {
+    let count = 0;
+    for await (const { data } of fresh.node('a').entries(1, { from: 1 })) {
+      if (data.byteLength === 'end'.length) break;
+      count += 1;
+    }
+    return count;
+  };
+  assert.equal(await fresh.drive(countEntries()), 14);
+});
+
+test('a shipper without the option, an earlier release and a store that hangs are named (slow)', async () => {
+  const store = memoryStore(() => new Promise(() => {}));
+  await using cluster = nodeCluster({ settings: settingsFor(store, { timeoutMs: 500 }) });
+  const lacking = cluster.begin('c', { backup: undefined });
+  await cluster.drive(Promise.all([cluster.begin('a'), cluster.begin('b'), lacking]));
+  await cluster.makeLeader('c', 0);
+  await cluster.run(2_000);
+  assert.match(backupOf(cluster)?.failure ?? '', /node c leads .* lacks the option backup/);
+  await cluster.makeLeader('b', 0);
+  await cluster.run(2_000);
+  assert.match(backupOf(cluster)?.failure ?? '', /has not answered within 500 ms/);
+  const [event] = cluster.seat('b').observed.filter(({ name }) => name === 'backup-waits');
+  assert.equal(Object(event?.fields.error).code, 'BACKUP_STORE_FAILED');
+  await cluster.restart('c', { transport: withoutSkips(cluster.network.transport()) });
+  await cluster.restart('a', settingsFor(memoryStore()));
+  await cluster.makeLeader('a', 0);
+  await cluster.run(2_000);
+  assert.match(backupOf(cluster)?.failure ?? '', /"c" runs an earlier release/);
+});
+
+test('a wrong option backup is refused before the node opens', async () => {
+  for (const [backup, message] of [
+    ['/mnt', /backup.* expected an object/],
+    [{}, /backup\.to.* is missing/],
+    [{ to: 'ftp://user:secret@host' }, /^(?!.*secret).*"ftp"/],
+    [{ to: '/mnt', keep: '7' }, /backup\.keep/],
+    [{ to: '/mnt', keep: 7 }, /backup\.keep/],
+    [{ to: '/mnt', kept: '7d' }, /backup\.kept.* is not known/],
+  ] as const) {
+    const opening = nodeCluster({ nodes: 1 }).begin('a', { backup: backup as BackupOptions });
+    await assert.rejects(opening, { code: 'INVALID_OPTION', message });
+  }
+});

@@ -1,0 +1,108 @@
+// The model of continuous backups: all nodes share a store that is slow, fails before and after its
+// effects, and is away for seconds. Whenever it is looked at, every listed time must give one cut
+// with all that was written some seconds before, and in the end the backup must have caught up.
+
+import { gapMsMin } from '../../../src/backup/format.ts';
+import { newestRecord, type Objects } from '../../../src/backup/objects.ts';
+import { checkSpans } from '../../../src/offline/backup/checking.ts';
+import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
+import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { virtualClock } from '../../../src/testing/virtual-clock.ts';
+import { memoryStore } from '../../support/memory-store.ts';
+import type { Model, ModelProcess, ModelRun } from './support/model.ts';
+import { checkRestore, type Write, writing } from './support/restores.ts';
+
+const counters = {
+  restores: 'cuts that were read and checked',
+  spans: 'backups that ended with more than one span',
+  deletions: 'objects that retention has deleted',
+} as const;
+type Run = ModelRun<keyof typeof counters>;
+
+/** Shorter than most runs. */
+const keepMs = 10_000;
+
+export const model: Model<KeyValueMachine, keyof typeof counters> = {
+  profiles: ['quick', 'swarm', 'moments', 'leases', 'idle', 'snapshots', 'ranges', 'elastic'],
+  counters,
+  cluster: (random) => ({ partitions: 1 + random.below(4), clients: 3 }),
+  begin(run) {
+    const writes: Write[] = [];
+    const stored = new Map<string, Uint8Array>();
+    const processes = new Map<string, ModelProcess>();
+    const heldBytesMax = oneOf(run.random, [4_096, 1_048_576]);
+    let awayUntilMs = 0;
+    const storeOf = (nodeId: string) =>
+      memoryStore(async (call, moment) => {
+        if (call === 'delete' && moment === 'after') run.count('deletions');
+        if (run.isOver) return;
+        if (run.random.below(200) === 0) awayUntilMs = run.nowMs() + run.random.below(7_000);
+        // By the clock of the process, so that a pause or a crash meets the call.
+        await processes.get(nodeId)?.sleep(run.random.below(oneOf(run.random, [2, 20, 400])));
+        if (run.nowMs() < awayUntilMs || run.random.below(20) === 0) throw new Error('by the model');
+      }, stored);
+    return {
+      ...writing(run, writes),
+      nodeOptions(nodeId) {
+        processes.delete(nodeId);
+        return { backup: { to: storeOf(nodeId), keep: keepMs, heldBytesMax } };
+      },
+      async actor(process) {
+        processes.set(process.node.nodeId, process);
+        while (!run.isOver) {
+          await process.sleep(process.random.below(4_000));
+          await checkStore(run, writes, { stored, completeMs: 0 });
+        }
+      },
+      async finish(running) {
+        const completeMs = run.nowMs();
+        const isCurrent = ({ node }: ModelProcess): boolean => {
+          const { state, backup } = node.status({ limit: 0 });
+          return state !== 'running' || 1.1 * (backup?.ageMs ?? 0) < run.nowMs() - completeMs;
+        };
+        while (!running.every(isCurrent) && run.nowMs() < completeMs + 20_000) await run.sleep(200);
+        run.check(running.every(isCurrent), 'In a healthy cluster, the backup catches up', () =>
+          JSON.stringify(running.map(({ node }) => node.status({ limit: 0 }).backup)),
+        );
+        await checkStore(run, writes, { stored, completeMs });
+      },
+    };
+  },
+};
+
+/** @param completeMs the newest cut must have what was applied before; 0 for no such check */
+async function checkStore(
+  run: Run,
+  writes: readonly Write[],
+  { stored, completeMs }: { readonly stored: Map<string, Uint8Array>; readonly completeMs: number },
+): Promise<void> {
+  const objects: Objects = {
+    store: memoryStore(undefined, new Map(stored)),
+    title: 'the model',
+    clock: virtualClock(),
+    timeoutMs: 1,
+    signal: new AbortController().signal,
+    mayRepeat: () => false,
+  };
+  const spans = (await newestRecord(objects))?.spans ?? [];
+  if (spans.length === 0 && completeMs === 0) return;
+  const { problems } = await checkSpans(objects, spans);
+  run.check(problems.length === 0, 'Every listed cut can be restored', () => problems.join());
+  const restore = async (timeMs: number | undefined, beforeMs: number): Promise<void> => {
+    const source = await continuousSource(objects, await findCut(objects, spans, timeMs));
+    await checkRestore(run, writes, { source, completeMs: beforeMs });
+    run.count('restores');
+  };
+  await restore(undefined, completeMs);
+  if (completeMs > 0 && spans.length > 1) run.count('spans');
+  for (const { fromMs, untilMs } of spans) {
+    const stepMs = completeMs > 0 ? 700 : Infinity;
+    // A wrong clock may make a span hours long.
+    for (let ms = fromMs; ms <= Math.min(untilMs, fromMs + 30_000); ms += stepMs) {
+      const trueMs = ms - run.wallMs() + run.nowMs();
+      const isTrue = !run.settings.hasClockFaults && run.clocksRightSinceMs === -Infinity;
+      await restore(ms, isTrue ? trueMs - gapMsMin : 0);
+    }
+  }
+}
