@@ -157,6 +157,8 @@ tests:
         values: 1x4 stale
       - series: kommander_findings{job="k", node_id="b", cause="consumer-stuck", severity="warning"}
         values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="backup-behind", severity="warning"}
+        values: 1x4 stale
     promql_expr_test:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 3m
@@ -165,6 +167,7 @@ tests:
           - { labels: '{alertname="KommanderApplyBug", severity="warning"}', value: 1 }
           - { labels: '{alertname="KommanderDigestFailed", severity="warning"}', value: 1 }
           - { labels: '{alertname="KommanderConsumerStuck", severity="warning"}', value: 1 }
+          - { labels: '{alertname="KommanderBackupBehind", severity="warning"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 6m
         exp_samples: []

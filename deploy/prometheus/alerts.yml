@@ -104,6 +104,11 @@ groups:
         for: 1m
         annotations:
           summary: The last run of a schedule has failed
+      - alert: KommanderBackupBehind
+        expr: max by (job, cause, severity) (kommander_findings{cause="backup-behind"}) > 0
+        for: 1m
+        annotations:
+          summary: The continuous backup does not advance
           description: *explain
       - alert: KommanderClockOff
         expr: max by (job, cause, severity, subject) (kommander_findings{cause="clock-off"}) > 0

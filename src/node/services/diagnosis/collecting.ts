@@ -13,6 +13,7 @@ import {
   tryInquire,
 } from '../../peers/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
+import { backupStatus } from '../backup/continuous.ts';
 import type { Services } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
 import type { Facts, ServiceReport, StoreReport } from './facts.ts';
@@ -95,6 +96,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     stateSizes,
     versions,
     services: serviceFacts,
+    backup: backupStatus(services),
     ...machineFacts(services),
   };
 }
@@ -116,6 +118,7 @@ export function ownFacts(services: Services): Facts {
     partitions,
     stores,
     services: serviceReports(services),
+    backup: backupStatus(services),
     ...machineFacts(services),
   };
 }

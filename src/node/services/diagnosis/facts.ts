@@ -8,6 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Troubles } from '../../../typed/service/answering.ts';
 import type {
+  BackupStatus,
   MachineVersions,
   NodeOverview,
   NodeReport,
@@ -54,6 +55,7 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
+  readonly backup?: BackupStatus | undefined;
   readonly services?: readonly ServiceReport[];
   readonly machines?: {
     readonly map: PartitionMap;

@@ -7,6 +7,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, NodeReport } from '../../shared/index.ts';
 import { findingCauses } from '../../shared/index.ts';
+import { backupFindings } from './backup-rules.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
@@ -55,6 +56,7 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
     ...unplacedFindings(facts),
     ...versionFindings(facts),
     ...hostFindings(facts),
+    ...backupFindings(facts),
     ...own.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),
     ),

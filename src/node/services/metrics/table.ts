@@ -6,6 +6,7 @@ import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
 import type { CallCounts, DurationName, Finding, Metric, NodeReport } from '../../shared/index.ts';
 import { usesOf } from '../../shared/index.ts';
+import { backupStatus } from '../backup/continuous.ts';
 import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Services } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
@@ -425,6 +426,16 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: 's',
     description: 'How late each tick was: the time for which the event loop was blocked.',
     duration: 'timerDelay',
+  },
+  {
+    name: 'kommander.backup.age',
+    kind: 'gauge',
+    unit: 's',
+    description: 'For how long the continuous backup may have lacked a write. Absent without one.',
+    measure({ services }) {
+      const status = backupStatus(services);
+      return status && status.ageMs / 1_000;
+    },
   },
   {
     name: 'kommander.certificate.expiry_timestamp',

@@ -1,0 +1,27 @@
+// The finding of a continuous backup that does not advance.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, sizeText, timeText } from '../../../base/wording.ts';
+import type { Finding } from '../../shared/index.ts';
+import type { Facts } from './facts.ts';
+
+export function backupFindings({ backup, own }: Facts): Finding[] {
+  if (backup === undefined || backup.ageMs < thresholds.backupAgeMs) return [];
+  const { to, ageMs, newestCutMs, failure, heldBytes } = backup;
+  return [
+    {
+      cause: 'backup-behind',
+      severity: 'warning',
+      summary: `the backup in ${to} may lack the writes of the last ${durationText(ageMs)}`,
+      evidence: [
+        failure ?? 'nothing has failed: snapshots or entries are still being uploaded',
+        newestCutMs === undefined
+          ? 'no cut is known that can be restored'
+          : `its newest cut is of ${timeText(newestCutMs)}`,
+        `node ${own.nodeId} holds ${sizeText(heldBytes)} of its log for it`,
+      ],
+      nextStep:
+        'Remove the cause; the backup then continues by itself. `kommander backup list` shows the times that can be restored.',
+    },
+  ];
+}
