@@ -3,6 +3,7 @@
 import type { StatusJson } from '../../http/operators/json/status.ts';
 import { memoryLines } from '../terminal/memory-text.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
+import { backupLines } from './backup.ts';
 
 export function statusTable(status: StatusJson): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
@@ -46,6 +47,7 @@ export function statusTable(status: StatusJson): string {
       : []),
     ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
     ...memoryLines(status.node, status.memory),
+    ...backupLines(status.backup),
     // The partitions of a refused node are those with which the cluster was formed.
     ...(status.state === 'refused' ? [] : alignedLines([columns, ...rows])),
     ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),

@@ -63,6 +63,7 @@ export function getStatus(served: Attached, context: RouteContext): Answer {
     diskFull: rest.diskFull,
     lagging: rest.lagging,
     memory: rest.memory,
+    ...(rest.backup && { backup: rest.backup }),
     timerLatenessMsMax: rest.timerLatenessMsMax,
     partitionCount: rest.partitionCount,
     nextPartition: rest.nextPartition,

@@ -182,6 +182,17 @@ export const serveOptionTable = {
     note: 'memory is lost with the process',
     otherwise: 'the engine that wrote the directory; in a new one segment',
   },
+  backupTo: {
+    value: { ...directory, placeholder: 'PLACE' },
+    help: 'back up continuously into this directory, which all nodes share',
+    note: 'the same on every node',
+    otherwise: 'no backup',
+  },
+  backupKeep: {
+    value: duration('seconds', 10, 315_360_000),
+    help: 'how far back the continuous backup can be restored',
+    otherwise: '7d',
+  },
   partitions: {
     value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of application partitions that the cluster begins with',
@@ -446,6 +457,10 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
     const problem =
       '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
     throw badOptions([{ name: 'partitionsMin', problem }], help);
+  }
+  if (options.backupKeep !== undefined && options.backupTo === undefined) {
+    const problem = '--backup-keep has no effect without --backup-to';
+    throw badOptions([{ name: 'backupKeep', problem }], help);
   }
   if (wal !== 'memory' && data === undefined) {
     const withWal = wal === undefined ? '' : ` with --wal ${wal}`;

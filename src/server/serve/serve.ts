@@ -143,6 +143,7 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
   return {
     ...clusterOptionsOf(options),
     ...givenOptionsOf(options),
+    backup: backupOf(options),
     nodeId: options.nodeId,
     listen: options.listen,
     advertise: options.advertise,
@@ -155,6 +156,10 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
     snapshotsFrom: options.snapshotsFrom,
     ...(options.wal === 'memory' ? {} : { data: directoryOf(options) }),
   };
+}
+
+function backupOf({ backupTo: to, backupKeep }: ServeOptions): NodeOptions['backup'] {
+  return to === undefined ? undefined : { to, keep: backupKeep && 1_000 * backupKeep };
 }
 
 function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {

@@ -1,5 +1,6 @@
 // The answer of `GET /v1/status`, as far as the commands and the demo read it.
 
+import type { BackupStatus } from '../../../node/shared/api/backup.ts';
 import type { MemoryStatus } from '../../../node/shared/api/memory.ts';
 
 /** Nodes of an earlier release do not send the optional fields. */
@@ -30,5 +31,6 @@ export interface StatusJson {
   readonly failure?: string | null;
   readonly nextPartition?: number | null;
   readonly memory?: MemoryStatus;
+  readonly backup?: BackupStatus;
   readonly diskFull: boolean;
 }
