@@ -89,6 +89,7 @@ test('the status names the generation of each node, and who holds each feature b
       'services bcde',
       'journals bcde',
       'skips bcde',
+      'callers bcde',
       'queues bcde',
       'outcomes bcde',
     ],
@@ -170,6 +171,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'services c:hold',
     'journals c:hold',
     'skips c:hold',
+    'callers c:hold',
     'queues c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
@@ -187,6 +189,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'services c:hold',
     'journals c:hold',
     'skips c:hold',
+    'callers c:hold',
     'queues c:hold',
   ]);
 });
