@@ -1,10 +1,10 @@
-// `kommander sql`, `call` and `inspect` against real nodes. The tests share one cluster, in which the
-// node that is asked has no replica of one partition.
+// `kommander sql`, `call` and `inspect` against real nodes. The tests share one cluster, in which
+// the node that is asked has no replica of one partition.
 // Slow: the nodes use disks and sockets, and statements run in processes.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { DatabaseSync } from 'node:sqlite';
 import { text } from 'node:stream/consumers';
@@ -14,9 +14,11 @@ import type { PlanJson } from '../../src/http/operators/services/sql.ts';
 import { statementsMax } from '../../src/http/operators/services/sql.ts';
 import { command, defineMachine, query } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import { pageLimits } from '../../src/sqlite/operators/pages.ts';
 import { processLimits } from '../../src/sqlite/operators/process.ts';
+import { encodeRequest } from '../../src/typed/service/formats.ts';
 import { shownValuesMax } from '../../src/typed/service/state-values.ts';
-import { sqlLimits } from '../../src/typed/service/tables.ts';
+import { sqlCall, sqlLimits } from '../../src/typed/service/tables.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
 
@@ -29,7 +31,7 @@ const schema = `
   CREATE TRIGGER spread AFTER UPDATE OF city ON shows WHEN NEW.city = 'everywhere' BEGIN
     UPDATE shows SET free = 0;
   END`;
-const ids = [...'abcdefgh'];
+const ids = 'abcdefgh'.split('');
 const rowsOf = (id: string): string => {
   const at = ids.indexOf(id);
   return `INSERT INTO shows VALUES ('${id}', ${10 * at}, '${['Rome', 'rome', 'Oslo'][at % 3]}');
@@ -61,7 +63,10 @@ const carts = defineMachine({
     pay: command({ ...byId, public: true }, (_, id, { refuse }) =>
       id === 'unpaid' ? refuse('NO') : id,
     ),
-    fill: command(byId, ({ lists }, id) => void lists.set(id, new Array(shownValuesMax).fill(0))),
+    fill: command(
+      byId,
+      ({ lists }, id) => void lists.set(id, new Array<number>(shownValuesMax).fill(0)),
+    ),
   },
   queries: { count: query(byId, ({ counts }, id) => Number(counts.get(id))) },
 });
@@ -128,13 +133,14 @@ async function proxy(
   t: TestContext,
   isLost: (path: string) => boolean | Promise<boolean>,
 ): Promise<string> {
-  const server = createServer(async (request, response) => {
+  const pass = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const path = String(request.url).slice('/v1/'.length);
     const answer = await post(path, JSON.parse(await text(request)) as object);
     const body = await answer.text();
     if (await isLost(path)) response.destroy();
     else response.writeHead(answer.status).end(body);
-  }).listen(0, '127.0.0.1');
+  };
+  const server = createServer((...given) => void pass(...given)).listen(0, '127.0.0.1');
   t.after(() => server.close().closeAllConnections());
   await once(server, 'listening');
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -284,6 +290,20 @@ test('a long answer comes in pages, and its bytes, memory and processes are boun
   );
   processLimits.countMax = 0;
   await refused(/statements already/, 'sql', 'shop', 'select 1');
+});
+
+test('a replica keeps the rest of only a few answers', async () => {
+  const ask = (input: object) => {
+    const call = { name: sqlCall, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
+    return node().query(node().partitionOf('a', shop), encodeRequest(call, 0), {
+      timeoutMs: 60_000,
+    });
+  };
+  const { bytesMax: from, keptCountMax } = pageLimits;
+  const selection = { sql: `select zeroblob(${from})`, timeoutMs: 60_000, bytesMax: 2 * from };
+  for (let at = 0; at <= keptCountMax; at++) await ask({ ...selection, id: `${at}` });
+  await ask({ id: `${keptCountMax}`, from });
+  await assert.rejects(ask({ id: '0', from }), /dropped the rest/);
 });
 
 test('rows change only after their number is confirmed, alike on all replicas, and wake live queries', async () => {

@@ -181,6 +181,8 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     awaitEntry: async () => {},
     awaitSwitch: async () => {},
     keysOf: () => assert.fail(),
+    metering: undefined as never,
+    onClose: new Set<() => void>(),
     indexOf: () => 1,
   };
   const { promise: released, resolve: release } = Promise.withResolvers<void>();

@@ -28,7 +28,7 @@ export function rowsText(
   if (format === 'table') return linesText(alignedLines(titled.map((row) => row.map(tableCell))));
   const names = distinct(columns);
   const objectOf = (row: Row): object =>
-    Object.fromEntries(row.map((cell, at) => [names[at], jsonValue(cell)]));
+    Object.fromEntries(row.map((cell, at) => [names[at] ?? '', jsonValue(cell)] as const));
   return rows.map((row) => jsonLine(objectOf(row))).join('');
 }
 

@@ -61,7 +61,6 @@ export type {
   MetersJson,
   Metric,
   MetricPoint,
-  OperationMeter,
 } from './api/metrics.ts';
 export type {
   ClusterMember,

@@ -95,9 +95,9 @@ export interface SqlPartition {
 export interface TableTools {
   definitionsOf(version: Version): string[];
   /** Answers as if the partitions were one database. */
-  selectWhole(reading: SqlReading, sql: string): Promise<SqlRows>;
+  selectWhole(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;
   /** Answers for each partition, whose id is the first column. */
-  selectEach(reading: SqlReading, sql: string): Promise<SqlRows>;
+  selectEach(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;
   planChanges(reading: SqlReading, sql: string): Promise<ChangePlan>;
 }
 
