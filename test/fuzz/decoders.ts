@@ -59,6 +59,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
   'node/services/routing/service-handles.ts#parsedInput': 'not from bytes: it runs a schema',
+  'node/services/routing/service-handles.ts#read': 'not from bytes: it asks a query',
   'typed/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
   'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',
