@@ -8,6 +8,7 @@ import {
   type ObservedEvent,
   openNode,
 } from '../../src/index.ts';
+import type { PortOptions } from '../../src/start/options.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 
@@ -26,7 +27,9 @@ export interface Ports {
 }
 
 /** @param optionsOfNodes for each node */
-export async function openPorts(...optionsOfNodes: Partial<NodeOptions>[]): Promise<Ports> {
+export async function openPorts(
+  ...optionsOfNodes: Partial<NodeOptions & PortOptions>[]
+): Promise<Ports> {
   const network = memoryNetwork();
   const events: ObservedEvent[] = [];
   const members = Object.fromEntries(optionsOfNodes.map((_, at) => [`n${at}`, `n${at}:1`]));
