@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { SubscribeOptions } from '../../src/index.ts';
-import { countersOf, follow, keys, opened, tally } from '../support/counters.ts';
+import { counted, countersOf, follow, keys, opened, tally } from '../support/counters.ts';
 
 const counters = countersOf();
 
@@ -33,7 +33,7 @@ test('a key gives its events once and in order through splits and merges, from a
   }
 });
 
-test('a key begins with its query, and outlasts the dropped events of other keys', async () => {
+test('a key begins with its query, and outlasts the dropped events of other keys (slow)', async () => {
   const forgetful = countersOf({ keptMs: 0, keptBytes: 1_024 });
   await using cluster = await opened(forgetful, { nodes: 1 });
   const node = cluster.node('a');
@@ -92,4 +92,25 @@ test('the reads after a write do not grow with the number of subscribers', async
   }
   assert.ok(readCount <= 4, `${readCount} reads`);
   for (const { items } of readers) assert.deepEqual(tally(items), { x: [1, 2, 3] });
+});
+
+test('subscribers that share their pages have their own items, pace and end', async () => {
+  await using cluster = await opened(counters, { nodes: 1 });
+  const node = cluster.node('a');
+  const stop = new AbortController();
+  const leaving = follow(node.subscribe(counters, { signal: stop.signal }));
+  const [quick, slow] = [follow(node.subscribe(counters)), node.subscribe(counters)];
+  const taking = slow.next();
+  await cluster.addAll();
+  const first = await cluster.drive(taking);
+  stop.abort();
+  await cluster.addAll(2);
+  const rest = follow(slow);
+  await cluster.run(1);
+  await cluster.addAll();
+  await cluster.run(1);
+  assert.equal(leaving.error?.code, 'ABORTED');
+  assert.deepEqual(tally(quick.items), counted(1, 4));
+  assert.deepEqual([first.value, ...rest.items], quick.items);
+  assert.notEqual(rest.items.at(-1)?.event, quick.items.at(-1)?.event);
 });

@@ -88,7 +88,7 @@ test('one stream carries live queries and subscriptions that come and go', async
   await ended;
 });
 
-test('each source is admitted alone, and a refused one leaves the others running', async () => {
+test('each source is admitted alone, and a refused one leaves the others running (slow)', async () => {
   const client = ports.client({ token: prefixToken });
   const service = client.service<Counts>('counts');
   const full = ports.client();
@@ -118,7 +118,7 @@ test('each source is admitted alone, and a refused one leaves the others running
   await client.close();
 });
 
-test('a slow subscriber loses nothing, and holds up no live query', async () => {
+test('a slow subscriber loses nothing, and holds up no live query (slow)', async () => {
   const client = ports.client();
   const { add, note, one } = client.service<Counts>('counts');
   await add('slow');

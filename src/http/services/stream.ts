@@ -13,7 +13,7 @@ import type { HttpContext, Served } from '../group.ts';
 import type { StreamBudget } from './stream-limits.ts';
 
 /** Milliseconds after which a stream says something, and checks its token again. */
-export const keepAliveMs = 5_000;
+const keepAliveMs = 5_000;
 /** With more characters queued, sources wait for the reader. */
 const queuedCharsMax = 65_536;
 
