@@ -12,7 +12,7 @@ const guest = parameters.get('guest') ?? `Guest ${Math.floor(Math.random() * 10_
 const [title, hall, status, problem] = document.querySelectorAll('h1, #hall, #status, #problem');
 title.textContent = show;
 
-const buttons = [...'ABCDE'].flatMap((row) =>
+const buttons = ['A', 'B', 'C', 'D', 'E'].flatMap((row) =>
   [1, 2, 3, 4, 5, 6, 7, 8].map((number) => {
     const button = document.createElement('button');
     button.textContent = `${row}${number}`;
@@ -22,13 +22,14 @@ const buttons = [...'ABCDE'].flatMap((row) =>
   }),
 );
 
+/** @param {{ textContent: string, ariaPressed: string | null }} button */
 async function choose({ textContent: seat, ariaPressed }) {
   const command = ariaPressed === 'true' ? theatre.cancel : theatre.book;
   try {
     const { refusal } = await command.attempt({ show, seat, guest });
     problem.textContent = refusal === 'TAKEN' ? `Somebody else has just taken ${seat}.` : '';
   } catch (error) {
-    problem.textContent = error.message;
+    problem.textContent = String(error);
   }
 }
 
@@ -44,5 +45,5 @@ try {
   }
 } catch (error) {
   status.textContent = 'The seats are not up to date. Reload the page.';
-  problem.textContent = error.message;
+  problem.textContent = String(error);
 }

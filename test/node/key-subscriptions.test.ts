@@ -68,7 +68,7 @@ test('the reads after a write do not grow with the number of subscribers', async
   let readCount = 0;
   const counting = () => {
     const machine = counters();
-    const { query } = machine;
+    const query = machine.query?.bind(machine);
     return Object.assign(machine, {
       query(request: Uint8Array) {
         readCount += 1;
@@ -78,7 +78,7 @@ test('the reads after a write do not grow with the number of subscribers', async
   };
   await using cluster = await opened(counters, {
     nodes: 1,
-    settings: { stateMachine: counting as never },
+    settings: { stateMachine: counting },
   });
   const node = cluster.node('a');
   const subscribed = (key: (at: number) => string | undefined) =>

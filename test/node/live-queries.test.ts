@@ -117,7 +117,7 @@ test('a live query ends with its signal, its reader, its node, and the error of 
   );
   await assert.rejects(one.live(5 as never).next(), { code: 'INVALID_ARGUMENT' });
   for (const options of [{ timeoutMs: 0 }, { consistency: 'local' }])
-    await assert.rejects(one.live('x', options as never).next(), { code: 'INVALID_OPTION' });
+    await assert.rejects(one.live('x', options).next(), { code: 'INVALID_OPTION' });
 });
 
 test('a node refuses more live queries than its limit (slow)', async () => {

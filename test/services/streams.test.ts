@@ -54,7 +54,7 @@ after(() => ports.close());
 function counting(urlOf = (url: string): string => url) {
   const counted = { openedCount: 0 };
   const own: typeof fetch = async (url, init) => {
-    const answer = await fetch(urlOf(String(url)), init);
+    const answer = await fetch(urlOf(url as string), init);
     if (answer.headers.get('content-type') === 'text/event-stream') counted.openedCount += 1;
     return answer;
   };
@@ -234,7 +234,11 @@ test('a stream goes on elsewhere without a gap, also behind a load balancer (slo
   for (const { lives, own, all } of followed) {
     await until(() => lives.every(({ items }) => items.at(-1) === 4));
     await until(() => own.items.length >= 4 && all.items.length > 4 * keys.length);
-    for (const { items } of lives) assert.deepEqual(items, [...new Set(items)].sort());
+    for (const { items } of lives)
+      assert.deepEqual(
+        items,
+        [...new Set(items)].sort((a, b) => a - b),
+      );
     const dataOf = (key: string, { items }: typeof all) =>
       items.filter(({ event }) => event.key === key).map(({ event }) => event.data);
     for (const key of keys) assert.deepEqual(dataOf(key, all), [1n, 2n, 3n, 4n]);
@@ -249,7 +253,8 @@ test('a stream goes on elsewhere without a gap, also behind a load balancer (slo
 test('a quiet stream loses a token that is withdrawn, and moves its cursors on (slow)', async (t) => {
   const file = join(await newDirectory(t), 'tokens');
   writeFileSync(file, `${fullToken}\n${prefixToken} read=x\n`);
-  const own = await openPorts({ ...options, http: { listen: '127.0.0.1:0', tokens: { file } } });
+  const guarded = { ...options, http: { listen: '127.0.0.1:0', tokens: { file } } };
+  const own = await openPorts(guarded);
   t.after(() => own.close());
   const { add, flood } = own.client().service<Counts>('counts');
   const withdrawn = follow(
@@ -263,7 +268,7 @@ test('a quiet stream loses a token that is withdrawn, and moves its cursors on (
   const cursors: string[] = [];
   for await (const { event, data } of sentEvents('', body as never, undefined)) {
     if (event !== undefined || data === undefined) continue;
-    if (cursors.push(JSON.parse(data).cursor) > 1) break;
+    if (cursors.push((JSON.parse(data) as { cursor: string }).cursor) > 1) break;
     await Promise.all(['a', 'b', 'c', 'd', 'e'].map((key) => flood(key)));
   }
   await add('x');

@@ -1,6 +1,7 @@
 // The live queries and subscriptions of a client. A slow reader does not hold up the others: a live
 // query keeps only its latest answer, and a subscription leaves the stream until it has caught up.
 
+import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { OptionTable } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
@@ -207,7 +208,7 @@ class Follower implements Reader {
   /** @throws what has ended it, once all is taken */
   take(): unknown {
     const { value, cursor } = this.#untaken.shift() ?? { value: undefined };
-    if (value === undefined) throw this.#end;
+    if (value === undefined) throw must(this.#end, 'without a value, the news is the end');
     this.#lastTaken = value;
     this.#untakenChars -= value.length + 256;
     try {
