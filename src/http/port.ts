@@ -59,7 +59,11 @@ export async function openBehindPort<Given>(
   const closeNode = node.close.bind(node);
   const closeAll = async (): Promise<void> => {
     await api.drain(drainMsMax);
-    await closeNode().finally(() => api.close());
+    try {
+      await closeNode();
+    } finally {
+      await api.close();
+    }
   };
   let closed: Promise<void> | undefined;
   return { node, close: () => (closed ??= closeAll()) };

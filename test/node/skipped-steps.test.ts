@@ -44,7 +44,7 @@ const inSqlite = defineMachine({
 /** Fails whenever it deletes or takes a part of its keys. */
 function failing(service: Counters, isBroken: () => boolean): StateMachine {
   const machine: StateMachine = service();
-  const restoreRange = must(machine.restoreRange, 'it can be split').bind(machine);
+  const restoreRange = must(machine.restoreRange?.bind(machine), 'it can be split');
   machine.restoreRange = (range, ...rest) => {
     if (isBroken() && range.endHash - range.fromHash < 2 ** 32) throw new Error('planted');
     return restoreRange(range, ...rest);

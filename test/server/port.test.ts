@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
+import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -78,11 +79,22 @@ for (const worker of [false, true]) {
   });
 }
 
+interface Express {
+  use(...given: unknown[]): Express;
+  listen(port: number, host: string): Server;
+}
+
+/** The package has no types. */
+const loadExpress = () =>
+  createRequire(import.meta.url)('express') as (() => Express) & { json(): unknown };
+
 /** Each mounts the handler below /kommander, as the manual shows it. */
 const frameworks: Record<string, (node: KommanderNode) => Promise<Server>> = {
   async express({ http }) {
-    const { default: express } = await import(String('express'));
-    return express().use('/kommander', http?.handler).use(express.json()).listen(0, '127.0.0.1');
+    return loadExpress()()
+      .use('/kommander', http?.handler)
+      .use(loadExpress().json())
+      .listen(0, '127.0.0.1');
   },
   async fastify({ http }) {
     const app = (await import('fastify')).fastify();
@@ -137,8 +149,7 @@ for (const [name, mount] of Object.entries(frameworks)) {
 
 test('a request whose body a parser has taken is refused, and does not hang (slow)', async (t) => {
   const { http } = await open(t, { http: { insecure: true } });
-  const { default: express } = await import(String('express'));
-  const app = express().use(express.json()).use('/kommander', http?.handler);
+  const app = loadExpress()().use(loadExpress().json()).use('/kommander', http?.handler);
   const url = await urlOf(t, app.listen(0, '127.0.0.1'));
   const json = { 'content-type': 'application/json' };
   const answer = await fetch(`${url}/v1/balance`, { method: 'POST', headers: json, body: '{}' });

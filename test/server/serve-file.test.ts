@@ -41,7 +41,7 @@ test('the services of a file are its export machines, or its exports without ear
     'store',
   ]);
   const refusals = {
-    [`export ${'default'} defineMachine({ initial, commands });`]: /exports no service by name/,
+    'export default defineMachine({ initial, commands });': /exports no service by name/,
     'throw new Error("no database")': /cannot be imported: Error: no database\n.*shop\.mjs:4/,
   };
   for (const [code, message] of Object.entries(refusals))

@@ -14,9 +14,10 @@ const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];
 /** A file of services alone makes a cluster of one. */
 export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
   if (!given.has('machines') || clusterNames.some((name) => given.has(name))) return;
-  const address = given.get('advertise')?.value ?? given.get('listen')?.value ?? usualListen;
+  const named = (given.get('advertise') ?? given.get('listen'))?.value;
+  const address = typeof named === 'string' ? named : usualListen;
   given.set('nodeId', { value: developmentId, origin });
-  given.set('members', { value: `${developmentId}=${String(address)}`, origin });
+  given.set('members', { value: `${developmentId}=${address}`, origin });
   if (!given.has('data') && given.get('wal')?.value !== 'memory')
     given.set('data', { value: './data', origin });
 }

@@ -157,11 +157,14 @@ function deliver(
     if (hasListeners(replicas)) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
     const confirming = noteOutcomes(replicas, partition, entries);
-    if (confirming === undefined) return void done(checked);
-    return confirming.then(() => {
-      if (replicas.node.state !== 'closed') done(checked);
-    });
+    if (confirming !== undefined) return doneAfter(confirming, checked);
+    done(checked);
+    return undefined;
   };
+  async function doneAfter(confirming: Promise<void>, checked: Parameters<Done>[0]): Promise<void> {
+    await confirming;
+    if (replicas.node.state !== 'closed') done(checked);
+  }
   const outcome = applyNaming(replicas, partition, entries);
   return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
 }

@@ -20,7 +20,7 @@ export function keyMapOf(node: Pick<KommanderNode, 'partitionMap'>): PartitionMa
   return { ...map, partitions: map.partitions.filter(isOfKeys) };
 }
 
-export function isOfKeys({ machine }: PartitionInfo): boolean {
+function isOfKeys({ machine }: PartitionInfo): boolean {
   return machine === undefined;
 }
 
