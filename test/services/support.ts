@@ -8,7 +8,7 @@ import {
   type ObservedEvent,
   openNode,
 } from '../../src/index.ts';
-import type { PortOptions } from '../../src/start/options.ts';
+import type { StartOptions } from '../../src/start/options.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 
@@ -28,7 +28,7 @@ export interface Ports {
 
 /** @param optionsOfNodes for each node */
 export async function openPorts(
-  ...optionsOfNodes: Partial<NodeOptions & PortOptions>[]
+  ...optionsOfNodes: Partial<NodeOptions & Pick<StartOptions, 'http'>>[]
 ): Promise<Ports> {
   const network = memoryNetwork();
   const events: ObservedEvent[] = [];
