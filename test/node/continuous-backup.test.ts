@@ -47,7 +47,13 @@ async function restoredAt(
   const fresh = nodeCluster({ seed: 2, nodes: 1, ...options });
   const wal = fresh.seat('a').disk.attach(systemClock);
   const from = memoryStore(undefined, objects);
-  const { partitions } = await restoreBackup({ from, at, wal, nodeId: 'a', members: membersOf(fresh) });
+  const { partitions } = await restoreBackup({
+    from,
+    at,
+    wal,
+    nodeId: 'a',
+    members: membersOf(fresh),
+  });
   await fresh.open('a', { partitions });
   return fresh;
 }
@@ -114,11 +120,52 @@ test('a backup follows a lost leader, a split, a merge and an outage of its stor
     times.push(dateOf(cluster));
   }
   for (const [at, time] of times.entries())
-    assert.deepEqual(await countsAt(store, time), keys.map(() => at + 1));
+    assert.deepEqual(
+      await countsAt(store, time),
+      keys.map(() => at + 1),
+    );
   const { periods, problems } = await checkBackup({ from: store });
   assert.deepEqual([periods.length, problems], [1, []]);
   for (const nodeId of cluster.nodeIds) assert.equal(backupOf(cluster, nodeId)?.failure, undefined);
   await cluster.check();
+});
+
+test('a shipper that still takes itself for the leader of a partition is not believed (slow)', async () => {
+  const store = memoryStore();
+  await using cluster = nodeCluster({ settings: settingsFor(store) });
+  const patient = cluster.begin('a', { electionTicks: 1_000 });
+  await cluster.drive(Promise.all([patient, cluster.begin('b'), cluster.begin('c')]));
+  for (const id of [0, 1]) await cluster.makeLeader('a', id);
+  await write(cluster, 'old');
+  await cluster.run(2_000);
+  cluster.network.dropWhen(({ from, to, frame }) => {
+    const others = frame.items.filter((item) => item.kind !== 'raft' || item.partitionId !== 1);
+    if (from === 'a' || to === 'a') Object.assign(frame, { items: others });
+    return false;
+  });
+  await cluster.run(3_000);
+  await cluster.drive(cluster.node('b').replicate(1, 'put', text('new')));
+  await cluster.run(1_500);
+  const { role, commitIndex } = cluster.node('a').status().partitions[1] ?? {};
+  assert.equal(role, 'leader');
+  const current = cluster.node('b').status().partitions[1]?.commitIndex;
+  assert.notEqual(commitIndex, current);
+  await cluster.run(4_000);
+  const isMissed = !(await textsAt(store)).includes('new');
+  assert.ok(!isMissed || (backupOf(cluster)?.ageMs ?? 0) >= 5_500, 'the backup has it, or is late');
+});
+
+test('a replica that has missed its removal is freed, although it holds its log (slow)', async () => {
+  await using cluster = await counterCluster({ settings: settingsFor(memoryStore()) });
+  for (const id of [0, 1]) await cluster.makeLeader('a', id);
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await cluster.countAll('a');
+  await cluster.close('c');
+  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
+  await cluster.open('c');
+  await cluster.until(() => cluster.machine('c', 1).counts.size === 0, 'it is freed', 10_000);
+  await cluster.run(1_100);
+  assert.deepEqual(cluster.node('c').status().partitions[1]?.log.holds, []);
 });
 
 test('while the store is away, every node tells, the log is held within its bound, and a gap is stated (slow)', async () => {
@@ -147,7 +194,10 @@ test('while the store is away, every node tells, the log is held within its boun
     const { findings } = await cluster.drive(cluster.node(nodeId).explain());
     const finding = findings.find(({ cause }) => cause === 'backup-behind');
     assert.match(finding?.evidence[0] ?? '', /connection refused/, nodeId);
-    const age = cluster.node(nodeId).metrics().find(({ name }) => name === 'kommander.backup.age');
+    const age = cluster
+      .node(nodeId)
+      .metrics()
+      .find(({ name }) => name === 'kommander.backup.age');
     assert.match(JSON.stringify(age?.points), /"value":3\d/);
   }
   store.isAway = false;

@@ -110,6 +110,7 @@ export { amendQueued, isQueued, sendProposal, submitProposal } from './proposals
 export type { Write } from './proposals/write.ts';
 export { addPartition, nobody } from './ranges/adding.ts';
 export {
+  continuousBackupOwner,
   dismissCallers,
   dropRetired,
   emptyReplica,

@@ -46,10 +46,14 @@ export function dismissCallers(replicas: Replicas, partition: Partition): void {
   partition.leadership.waits.fail(noReplica(replicas, partition));
 }
 
+/** Its hold never ends by itself, and keeps no removed replica: the members have the entries. */
+export const continuousBackupOwner = 'continuous backup';
+
 export function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
   if (isApplierBusy(applying) || applying.units.length > 0 || storage.requests > 0) return false;
   if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
-  return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
+  const isHeld = [...retention.holds].some(({ owner }) => owner !== continuousBackupOwner);
+  return !isHeld && applying.lastApplied === raft.log.commitIndex;
 }
 
 /**

@@ -5,7 +5,12 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { hasReplica, isDiskFull, type Partition } from '../../replica/index.ts';
+import {
+  continuousBackupOwner,
+  hasReplica,
+  isDiskFull,
+  type Partition,
+} from '../../replica/index.ts';
 import type { BackupHold, Continuous } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import { holdLogAfter } from './local-copies.ts';
@@ -68,7 +73,7 @@ function moveHold(
   if (former !== undefined && afterIndex === hold.index) return;
   hold.index = afterIndex;
   try {
-    hold.held = holdLogAfter(services, partition, afterIndex);
+    hold.held = holdLogAfter(services, partition, afterIndex, continuousBackupOwner);
   } catch (error) {
     // The application has taken all holds. The next review tries again.
     if (!isKommanderError(error, 'TOO_MANY_HOLDS')) throw error;

@@ -109,10 +109,15 @@ export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<He
 }
 
 /** Holds what the log has after a stored index. @throws TOO_MANY_HOLDS */
-export function holdLogAfter(services: Services, partition: Partition, index: LogIndex): LogHold {
+export function holdLogAfter(
+  services: Services,
+  partition: Partition,
+  index: LogIndex,
+  owner = 'backup',
+): LogHold {
   const afterIndex = Math.max(index, partition.raft.log.compactedIndex);
   const fromIndex = originalIndex(partition.gaps, afterIndex) + 1;
-  return holdLog(services.replicas, partition, { fromIndex, owner: 'backup' });
+  return holdLog(services.replicas, partition, { fromIndex, owner });
 }
 
 function checkHas(
