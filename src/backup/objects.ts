@@ -70,7 +70,7 @@ export async function getObject<Value>(
 }
 
 /** @throws MalformedBytesError */
-export function unpackObject(name: string, bytes: Uint8Array): Uint8Array {
+function unpackObject(name: string, bytes: Uint8Array): Uint8Array {
   if (Buffer.compare(bytes.subarray(0, magic.byteLength), magic) !== 0)
     throw new MalformedBytesError('it is encrypted, or has the format of another version');
   const packed = bytes.subarray(headBytes);

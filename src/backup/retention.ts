@@ -2,9 +2,11 @@
 // deletes what no kept cut needs. A record gives up the old cuts first, and their objects go one
 // sweep later, so a crash at any step leaves every listed time restorable.
 
+import { isKommanderError } from '../base/errors.ts';
 import { type Chain, type Head, runMsOf } from './chain.ts';
 import {
   type BackupRecord,
+  type Base,
   lastCutSequence,
   layoutCodec,
   pieceName,
@@ -18,6 +20,8 @@ import type { CutPlace } from './spans.ts';
 
 const sweepMsMax = 3_600_000;
 const deletionsMax = 8;
+/** The records among which the first one to keep is chosen. */
+const candidatesMax = 65_536;
 
 export function sweepIntervalMs(keepMs: number): number {
   return Math.min(sweepMsMax, keepMs / 8);
@@ -30,48 +34,63 @@ export interface Swept {
   readonly floor: CutPlace | undefined;
 }
 
-/** @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED, ABORTED */
+/**
+ * The names are not kept, because a backup may have millions.
+ * @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED, ABORTED
+ */
 export async function sweep(chain: Chain, head: Head): Promise<Swept> {
-  const names = new Set<string>();
-  for (const prefix of [recordsPrefix, statesPrefix])
-    for await (const name of namesIn(chain.objects, prefix)) names.add(name);
-  const missing = neededBy(head).find((name) => !names.has(name));
-  const firstSequence = head.spans[0]?.fromSequence;
-  if (missing !== undefined || firstSequence === undefined) return { missing, floor: undefined };
-  const sequences: number[] = [];
-  for (let sequence = firstSequence; sequence <= head.sequence; sequence++)
-    if (names.has(recordName(sequence))) sequences.push(sequence);
-  // Nobody knows what the first cut needs if its record is lost; it will be given up in time.
-  if (sequences[0] === firstSequence) await deleteBefore(chain, firstSequence, names);
-  return { missing, floor: await floorAmong(chain, head, sequences) };
+  const { objects } = chain;
+  const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
+  const step = Math.ceil((head.sequence + 1 - firstSequence) / candidatesMax);
+  const isNeedless = await needlessRule(chain, head);
+  const unseen = new Set([head.layout, ...head.bases.flatMap(pieceNames)]);
+  // The records are listed from the newest down, so this stops above the first one that is missing.
+  let unseenSequence = head.sequence;
+  const candidates: number[] = [];
+  const needless: string[] = [];
+  const deleteNeedless = (): Promise<unknown> =>
+    Promise.all(needless.splice(0).map((name) => deleteObject(objects, name)));
+  for (const prefix of [recordsPrefix, statesPrefix]) {
+    for await (const name of namesIn(objects, prefix)) {
+      const sequence = sequenceIn(name) ?? Infinity;
+      unseen.delete(name);
+      if (isNeedless(name, sequence) && needless.push(name) === deletionsMax)
+        await deleteNeedless();
+      if (prefix !== recordsPrefix || sequence > head.sequence) continue;
+      if (sequence === unseenSequence) unseenSequence -= 1;
+      if (sequence >= firstSequence && (head.sequence - sequence) % step === 0)
+        candidates.push(sequence);
+    }
+  }
+  await deleteNeedless();
+  const fromSequences = [head.sequence, ...head.tails.map((tail) => tail.fromSequence)];
+  if (fromSequences.some((from) => from <= unseenSequence)) unseen.add(recordName(unseenSequence));
+  const [missing] = unseen;
+  if (missing !== undefined) return { missing, floor: undefined };
+  return { missing, floor: await floorAmong(chain, head, candidates.reverse()) };
 }
 
-function neededBy({ layout, bases, tails, sequence }: Head): string[] {
-  const fromSequence = tails.reduce((min, tail) => Math.min(min, tail.fromSequence), sequence);
-  return [
-    layout,
-    ...bases.flatMap((base) =>
-      Array.from({ length: base.pieceCount }, (_, at) => pieceName(base, at)),
-    ),
-    ...Array.from({ length: sequence + 1 - fromSequence }, (_, at) => recordName(sequence - at)),
-  ];
+function pieceNames(base: Base): string[] {
+  return Array.from({ length: base.pieceCount }, (_, at) => pieceName(base, at));
 }
 
-async function deleteBefore(
+/** Tells the objects that no listed cut needs. */
+async function needlessRule(
   { objects }: Chain,
-  firstSequence: number,
-  names: ReadonlySet<string>,
-): Promise<void> {
-  const first = await getRecord(objects, firstSequence);
-  const { bases } = await getObject(objects, first.layout, layoutCodec);
-  const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
-  const unneeded = [...names].filter(
-    (name) =>
-      (sequenceIn(name) ?? Infinity) < first.neededSequence &&
-      !named.has(name.replace(/\/\d+$/, '')),
-  );
-  for (let at = 0; at < unneeded.length; at += deletionsMax)
-    await Promise.all(unneeded.slice(at, at + deletionsMax).map((n) => deleteObject(objects, n)));
+  { spans: [span] }: Head,
+): Promise<(name: string, sequence: number) => boolean> {
+  if (span === undefined) return () => false;
+  try {
+    const first = await getRecord(objects, span.fromSequence);
+    const { bases } = await getObject(objects, first.layout, layoutCodec);
+    const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
+    return (name, sequence) =>
+      sequence < first.neededSequence && !named.has(name.replace(/\/\d+$/, ''));
+  } catch (error) {
+    if (!isKommanderError(error, 'BACKUP_CORRUPT')) throw error;
+    // Nobody knows what the first cut needs. It will be given up in time.
+    return () => false;
+  }
 }
 
 /** The cut that stood for the time `keep` ago. */

@@ -43,6 +43,8 @@ interface Shipping {
   dueMs: number;
 }
 
+/** Copies beyond one for each partition that stay on the disks while the store is away. */
+const spareUploadsMax = 16;
 /** After a failure that another attempt will probably meet too. */
 const failurePauseMs = 1_000;
 
@@ -90,8 +92,10 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     shipping.dueMs = origin.clock.monotonicMs() + cutIntervalMs;
     try {
       const cut = await takeNext(origin, cuts, signal);
+      const { chain } = shipping;
       // The writer may be waiting for the store, and a base serves only the cuts after it.
-      if (cut !== undefined && shipping.chain !== undefined) beginNeeded(shipping.chain, cut);
+      if (cut && chain && chain.uploads.unused.size < cut.indexes.size + spareUploadsMax)
+        beginNeeded(chain, cut);
       shipping.failures.delete('cut');
     } catch (error) {
       noteFailure(shipping, 'cut', error);

@@ -11,7 +11,7 @@ import { entriesOf, fetchRecords, piecesOf } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
 import { keptAlive, type OpenedBackup, openPlace, type Place } from './opening.ts';
 import { singleSource } from './single-source.ts';
-import { readThrough } from './source.ts';
+import { checkSource } from './source.ts';
 
 /** Milliseconds since 1970, both inclusive. */
 export interface Period {
@@ -66,7 +66,7 @@ export function checkBackup(place: Place, onProgress?: (share: number) => void):
     const listing = await listingOf(backup);
     if (backup.kind === 'continuous')
       return { ...listing, ...(await checkSpans(backup.objects, backup.head.spans, onProgress)) };
-    await readThrough(await singleSource(await openBackup(backup.directory)));
+    await checkSource(await singleSource(await openBackup(backup.directory)));
     return { ...listing, cutCount: 1, damagedCount: 0, problems: [] };
   });
 }

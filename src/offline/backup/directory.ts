@@ -23,7 +23,7 @@ import { timestampWallMs } from '../../time/timestamp.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
 import { isOutOfSpace } from '../../wal/files/files.ts';
 import { type SingleBackup, singleSource } from './single-source.ts';
-import { type ChosenSource, readThrough } from './source.ts';
+import { type ChosenSource, checkSource } from './source.ts';
 
 export const manifestName = 'manifest.json';
 const pieceBytesMax = 262_144;
@@ -241,7 +241,7 @@ export async function checkedSingle(
       }
     },
   });
-  await readThrough(source);
+  await checkSource(source);
   return { source, timeMs: timestampWallMs(backup.manifest.timestamp) };
 }
 

@@ -45,7 +45,7 @@ import {
 } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { checkedContents, decodeChecked, type RestoreSource, type SourceCopy } from './source.ts';
+import { checkedContents, type RestoreSource, type SourceCopy, unlessMalformed } from './source.ts';
 
 /** Empty entries after a restored state. */
 const emptyEntriesMax = 4_096;
@@ -201,7 +201,7 @@ function checkParts(copy: SourceCopy): void {
 
 function descriptorOf(copy: SourceCopy, state: State, stored: NamedSnapshot): Uint8Array {
   const data = encodeDescriptor({ ...state, stored, clock: copy.timestamp });
-  decodeChecked(copy.file, () => decodeDescriptor(data));
+  unlessMalformed(copy.file, () => decodeDescriptor(data));
   return data;
 }
 

@@ -12,10 +12,10 @@ import {
 import { noGaps } from '../../node/shared/formats/gaps.ts';
 import {
   type Content,
-  decodeChecked,
   type RestoreSource,
   runsIn,
   type SourceCopy,
+  unlessMalformed,
 } from './source.ts';
 
 /** Size limit of partition 0's state, which is the map of all partitions. */
@@ -56,7 +56,7 @@ async function mapIn(backup: SingleBackup): Promise<PartitionMap> {
     throw corruptBackup(`${file} has ${byteLength} bytes; the limit is ${systemBytesMax}`);
   const pieces: Uint8Array[] = [];
   for await (const piece of backup.pieces(system)) pieces.push(piece);
-  return decodeChecked(file, () => decodeSystemState(Buffer.concat(pieces))).map;
+  return unlessMalformed(file, () => decodeSystemState(Buffer.concat(pieces))).map;
 }
 
 function copyOf(given: BackupPartition): SourceCopy {

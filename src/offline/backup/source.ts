@@ -82,7 +82,7 @@ export async function* checkedContents(source: RestoreSource): AsyncGenerator<Co
 }
 
 /** Reads and checks everything. @throws BACKUP_CORRUPT */
-export async function readThrough(source: RestoreSource): Promise<void> {
+export async function checkSource(source: RestoreSource): Promise<void> {
   for await (const content of checkedContents(source)) {
     if ('pieces' in content) for await (const _ of content.pieces ?? []);
   }
@@ -93,16 +93,16 @@ export async function* runsIn(bytes: ByteSource, file: string): AsyncGenerator<E
   for (;;) {
     const head = await bytes.take(runHeaderBytes);
     if (head === undefined) return;
-    const { totalBytes } = decodeChecked(file, () => readRunHeader(head));
+    const { totalBytes } = unlessMalformed(file, () => readRunHeader(head));
     if (totalBytes > runBytesMax)
       throw corruptBackup(`${file} has a run of ${totalBytes} bytes; the limit is ${runBytesMax}`);
     const run = Buffer.concat([head, await bytes.need(totalBytes - runHeaderBytes)]);
-    yield decodeChecked(file, () => decodeRun(run));
+    yield unlessMalformed(file, () => decodeRun(run));
   }
 }
 
 /** Decodes data whose checksum was correct. @throws BACKUP_CORRUPT it is malformed */
-export function decodeChecked<Value>(file: string, decode: () => Value): Value {
+export function unlessMalformed<Value>(file: string, decode: () => Value): Value {
   try {
     return decode();
   } catch (error) {

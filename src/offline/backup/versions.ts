@@ -7,7 +7,7 @@ import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import { serviceStepCodec } from '../../ports/service-steps.ts';
 import type { Entry } from '../../raft/types.ts';
-import { decodeChecked, type RestoreSource, type SourceCopy } from './source.ts';
+import { type RestoreSource, type SourceCopy, unlessMalformed } from './source.ts';
 
 export interface NeededVersions {
   /** Its name, or `stateMachine`. */
@@ -48,6 +48,6 @@ export function notingVersions(source: RestoreSource): {
 function versionIn({ file }: SourceCopy, entry: Entry): number {
   if (!isSystemType(entry) || !isWrite(entry) || payloadType(entry) !== systemTypes.service)
     return 0;
-  const step = decodeChecked(file, () => decode(serviceStepCodec, decodePayload(entry).data));
+  const step = unlessMalformed(file, () => decode(serviceStepCodec, decodePayload(entry).data));
   return 'version' in step ? step.version : 0;
 }
