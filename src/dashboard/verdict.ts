@@ -70,7 +70,8 @@ function judged(cluster: ClusterOverview): Verdict {
   const detail = isPartial
     ? `Node ${nodeId} sees only a part of the cluster. The other nodes may still work: open the dashboard of one.`
     : `${nodes.length - silentCount} of ${counted(nodes.length, 'node reports', 'nodes report')}. ` +
-      `${whole(partitions.length - leaderlessCount)} of ${whole(partitions.length)} partitions have a leader.`;
+      `${whole(partitions.length - leaderlessCount)} of ${whole(partitions.length)} partitions have a leader.` +
+      (cluster.backup ? ` The backup is at most ${age(cluster.backup.ageMs)} behind.` : '');
   const lost = findings.find(({ cause }) => cause === 'quorum-lost');
   if (lost) {
     const { partitionCount = partitions.length } = lost;

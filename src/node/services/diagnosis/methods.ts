@@ -77,6 +77,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
           stateBytes: facts.stateSizes?.get(id),
         })),
         ...(rows.length > 0 && { services: rows }),
+        ...(facts.backup && { backup: facts.backup }),
       };
     },
     report: () => ownReport(services),

@@ -4,6 +4,7 @@
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Role, Term } from '../../../raft/types.ts';
+import type { BackupStatus } from './backup.ts';
 import type { FindingCause } from './causes.ts';
 import type { Verdict } from './comparison.ts';
 import type { MemoryStatus, StateSize } from './memory.ts';
@@ -98,6 +99,8 @@ export interface ClusterOverview {
   readonly partitions: readonly PartitionOverview[];
   /** Absent if there are none. Their calls are in the `meters` of each node's report. */
   readonly services?: readonly ServiceOverview[];
+  /** Present if the asked node has the option `backup`. */
+  readonly backup?: BackupStatus;
 }
 
 /** A service in all its partitions, each as its most advanced replica reports it. */
