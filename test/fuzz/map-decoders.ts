@@ -1,6 +1,7 @@
 // The decoders that are described by codecs: the partition map, its entries in logs, and the calls
 // between nodes.
 
+import { layoutCodec, recordCodec } from '../../src/backup/format.ts';
 import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
@@ -30,6 +31,7 @@ import {
   valueCodec,
 } from '../../src/server/keys/store/requests.ts';
 import { pageCodec, watchQueryCodec } from '../../src/server/keys/store/watch-queries.ts';
+import { sampleLayout, sampleRecord } from '../support/sample-backup.ts';
 import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
@@ -113,6 +115,8 @@ export const mapDecoders: readonly Decoder[] = [
       },
     ],
   ]),
+  described('backup-record', recordCodec, [sampleRecord]),
+  described('backup-layout', layoutCodec, [sampleLayout]),
   described('doubts', doubtsCodec, [
     [{ partitionId: 1, sinceIndex: 9, facts: doubt, contradicted: ['b'] }],
   ]),
