@@ -30,4 +30,20 @@ export const backupBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'cutAt', beside: 'takeCut', change: { condition: 'never', at: 2 } }],
   },
+  {
+    id: 'cut-listed-before-its-base',
+    says: 'A continuous backup lists a cut whose base is still being uploaded.',
+    profile: 'ranges',
+    model: 'continuous-backups',
+    seed: 1,
+    places: [{ function: 'adoptLayout', change: { condition: 'never', at: 3 } }],
+  },
+  {
+    id: 'retention-deletes-needed-base',
+    says: 'Retention deletes a base that is older than the first kept cut, but still serves it.',
+    profile: 'quick',
+    model: 'continuous-backups',
+    seed: 1,
+    places: [{ function: 'needlessRule', change: { only: 'left', of: '&&' } }],
+  },
 ];

@@ -40,7 +40,8 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         if (run.random.below(200) === 0) awayUntilMs = run.nowMs() + run.random.below(7_000);
         // By the clock of the process, so that a pause or a crash meets the call.
         await processes.get(nodeId)?.sleep(run.random.below(oneOf(run.random, [2, 20, 400])));
-        if (run.nowMs() < awayUntilMs || run.random.below(20) === 0) throw new Error('by the model');
+        if (run.nowMs() < awayUntilMs || run.random.below(20) === 0)
+          throw new Error('by the model');
       }, stored);
     return {
       ...writing(run, writes),
@@ -65,6 +66,9 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         run.check(running.every(isCurrent), 'In a healthy cluster, the backup catches up', () =>
           JSON.stringify(running.map(({ node }) => node.status({ limit: 0 }).backup)),
         );
+        await checkStore(run, writes, { stored, completeMs });
+        // Retention gives up all cuts but the newest.
+        await run.sleep(1.5 * keepMs);
         await checkStore(run, writes, { stored, completeMs });
       },
     };
