@@ -1,7 +1,7 @@
-// What does a continuous backup into a directory cost, and how long does a restore take? Clusters of
-// three nodes in this process take turns with and without the option. Then one node writes a state
-// of the given size, which is restored and opened. Values are random hexadecimal digits, which compress
-// to about half. Expected: under 5 % of the rate.
+// What does a continuous backup into a directory cost, and how long does a restore take? Clusters
+// of three nodes in this process take turns with and without the option. Then one node writes a
+// state of the given size, which is restored and opened. Values are random hexadecimal digits,
+// which compress to about half. Expected: under 5 % of the rate.
 //
 //   npm run bench -- backup [--seconds 10] [--rounds 3] [--writers 64] [--restore-mib 5000]
 
@@ -99,7 +99,7 @@ async function measureRate(hasBackup: boolean): Promise<Round> {
   }, 200);
   const endMs = performance.now() + 1_000 * seconds;
   const keepWriting = async (): Promise<void> => {
-    while (performance.now() < endMs) await service.put([count++ % 10_000, valueOf(valueBytes)]);
+    while (performance.now() < endMs) await service.put([count++ % 10_000, randomText(valueBytes)]);
   };
   await Promise.all(Array.from({ length: writers }, keepWriting));
   clearInterval(watch);
@@ -114,7 +114,7 @@ async function measureRestore(): Promise<void> {
   const options = { machines: { rows }, logger };
   const node = await openNode({ ...options, data: join(root, 'large'), backup: { to: from } });
   for (let mib = 0; mib < restoreMib; mib++) {
-    const add = (): Promise<unknown> => node.service(rows).add(valueOf(rowBytes), patience);
+    const add = (): Promise<unknown> => node.service(rows).add(randomText(rowBytes), patience);
     await Promise.all(Array.from({ length: 1_048_576 / rowBytes }, add));
   }
   const writtenMs = performance.now();
@@ -136,7 +136,7 @@ async function measureRestore(): Promise<void> {
   );
 }
 
-function valueOf(byteLength: number): string {
+function randomText(byteLength: number): string {
   return randomBytes(byteLength / 2).toString('hex');
 }
 

@@ -97,7 +97,7 @@ export interface BackupRecord {
   readonly runMs: number;
   /** The name of the layout of its cuts. */
   readonly layout: string;
-  /** Neither this record nor a later one needs an object of a lower sequence, but for `layout`'s. */
+  /** From this record on, nothing with a lower sequence is needed but `layout` and its bases. */
   readonly neededSequence: number;
   /** The last earlier record with a cut; 0 if there is none. */
   readonly previousSequence: number;

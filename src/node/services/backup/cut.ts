@@ -25,7 +25,7 @@ export function memberWithoutCuts({ peers }: Services): string | undefined {
 const whenUnsteady = retryOn('NO_LEADER', 'PARTITION_BUSY');
 
 /**
- * @param known an earlier cut. If nothing was committed since, it is the result, and nothing pauses.
+ * @param known an earlier cut, which is returned without a pause if nothing was committed since
  * @throws NO_LEADER, PARTITION_BUSY, ABORTED, NODE_CLOSED
  */
 export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
