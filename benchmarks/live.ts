@@ -60,7 +60,8 @@ const cases: [string, number, Open][] = [
   ['subscriptions of all keys', 1_000, (_at, signal) => subscribe(undefined, signal)],
 ];
 
-await measure();
+// The first thousands of writes cost several times as much.
+for (let written = 0; written < 10_000; written++) await add('written');
 for (const [name, readerCount, open] of cases) {
   const rounds: { ratio: number; cpuUs: number; runs: number }[] = [];
   for (let round = 0; round < roundCount; round++) {
