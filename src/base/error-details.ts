@@ -223,7 +223,7 @@ export const errorDetailNames = {
   MALFORMED_COMMAND: ['partitionId?', 'index?', 'type?', 'bytes?', 'reason?'],
   SNAPSHOT_CORRUPT: ['reason', 'snapshot?', 'block?', 'bytes?'],
   BACKUP_CORRUPT: ['reason', 'file?', 'partitionId?'],
-  BACKUP_STORE_FAILED: ['reason'],
+  BACKUP_STORE_FAILED: ['reason', 'status?'],
   EVIDENCE_MALFORMED: [],
   REPAIR_REFUSED: ['partitionId?'],
   COMMAND_FAILED: ['reason', 'bug?'],
