@@ -21,7 +21,7 @@ const unitsMs: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 
 const keepMs = { min: 10_000, max: 3_650 * 864e5 } as const;
 
 export const locationRule: TestRule & { readonly isRequired: true; readonly isSecret: true } = {
-  expected: 'the path of a directory, or a store',
+  expected: 's3://bucket/path, the path of a directory, or a store',
   accepts: isBackupLocation,
   isRequired: true,
   isSecret: true,

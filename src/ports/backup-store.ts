@@ -1,7 +1,7 @@
 // Where a continuous backup keeps its objects: a bucket, a directory, or a store of your own. An
 // object is written once, and never changed (docs/internals/backups.md#objects).
 
-import { type OptionTable, timerMsMax } from '../base/option-table.ts';
+import { aFunction, type OptionTable, timerMsMax } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
 
 export interface StoreCall {
@@ -11,8 +11,8 @@ export interface StoreCall {
 
 /**
  * A name has up to 200 of the characters `a-z`, `0-9`, `-` and `/`, with something between any two
- * slashes. Every call sees what earlier calls have done, in any process. A call that rejects may
- * have had its effect; the caller repeats it.
+ * slashes, and is not the folder of another name. Every call sees what earlier calls have done, in
+ * any process. A call that rejects may have had its effect; the caller repeats it.
  */
 export interface BackupStore {
   /**
@@ -42,11 +42,31 @@ export interface ListedPage {
   readonly hasMore: boolean;
 }
 
-/** The path of a directory, or a store. */
+/** The largest object, with room for what encryption adds. */
+export const storedBytesMax = 67_109_888;
+
+/** `s3://bucket/path`, the path of a directory, or a store. */
 export type BackupLocation = string | BackupStore;
+
+export interface S3Credentials {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken?: string | undefined;
+}
 
 /** How a store is reached, for writing and for reading alike. */
 export interface BackupAccess {
+  /** Encrypts the backup: 32 random bytes in hexadecimal or base64. A restore needs it too. */
+  readonly key?: string | undefined;
+  /** The URL of a store other than Amazon's. Default: `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`. */
+  readonly endpoint?: string | undefined;
+  /** Default: `AWS_REGION`, `AWS_DEFAULT_REGION`, or else `us-east-1`. */
+  readonly region?: string | undefined;
+  /**
+   * Called for every request to S3; the providers of `@aws-sdk/credential-providers` fit. Default:
+   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
+   */
+  readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
   /** The time limit of one call to the store. Default: 60,000. */
   readonly timeoutMs?: number | undefined;
 }
@@ -65,6 +85,18 @@ export interface BackupOptions extends BackupAccess {
 }
 
 export const accessOptionTable: OptionTable<BackupAccess> = {
+  key: {
+    expected: '32 random bytes in hexadecimal or base64, as from `openssl rand -hex 32`',
+    accepts: (value) => backupKeyOf(value) !== undefined,
+    isSecret: true,
+  },
+  endpoint: {
+    expected: 'an http or https URL without a user or a query',
+    accepts: isEndpoint,
+    isSecret: true,
+  },
+  region: { expected: 'a name such as eu-west-1', accepts: isRegion },
+  credentials: { ...aFunction, isSecret: true },
   timeoutMs: { min: 1, max: timerMsMax, byDefault: 60_000 },
 };
 
@@ -72,4 +104,19 @@ export function isBackupLocation(value: unknown): value is BackupLocation {
   if (typeof value === 'string') return value !== '';
   const methods = ['putIfAbsent', 'get', 'list', 'delete'];
   return isObject(value) && methods.every((name) => typeof value[name] === 'function');
+}
+
+/** The bytes of a key; undefined for anything else. A password would be too easy to guess. */
+export function backupKeyOf(value: unknown): Uint8Array | undefined {
+  const text = typeof value === 'string' ? value.trim() : '';
+  if (/^[\da-f]{64}$/i.test(text)) return Buffer.from(text, 'hex');
+  return /^[\w+/-]{43}=?$/.test(text) ? Buffer.from(text, 'base64') : undefined;
+}
+
+export function isEndpoint(value: unknown): boolean {
+  return typeof value === 'string' && /^https?:\/\/[^@?#]+$/i.test(value) && URL.canParse(value);
+}
+
+export function isRegion(value: unknown): boolean {
+  return typeof value === 'string' && /^[\w-]{1,64}$/.test(value);
 }

@@ -1,41 +1,61 @@
 // Keeps objects as files below a directory, which several computers may share. A file is written
-// under a draft's name, synced, and then linked to its own name, which fails if that name exists.
+// as a draft, synced, and then linked to its own name, which fails if that name exists.
 
-import { link, mkdir, open, readdir, rm, rmdir } from 'node:fs/promises';
+import { link, mkdir, open, readdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { errorCodeOf } from '../../base/thrown.ts';
-import type { BackupStore } from '../../ports/backup-store.ts';
+import { type BackupStore, storedBytesMax } from '../../ports/backup-store.ts';
 import { drawNonce } from '../../time/seed.ts';
+import { piecesOf } from './pieces.ts';
 
+/** A draft of this age was left by a crash. To remove a younger one would only fail its write. */
+const draftMsMax = 3_600_000;
+/** A `delete` may remove an empty folder just before a link is made in it. */
+const linksMax = 4;
+
+/** @param root an absolute path */
 export function directoryStore(root: string): BackupStore {
+  const drafts = join(root, '.drafts');
+  let sweptMs = 0;
+  /** The highest folder whose entries may not be durable. */
+  let top = dirname(root);
   return {
-    async putIfAbsent(name, bytes) {
+    async putIfAbsent(name, bytes, { signal }) {
+      signal.throwIfAborted();
+      const created = await mkdir(drafts, { recursive: true, mode: 0o700 });
+      if (created !== undefined && created.length <= top.length) top = dirname(created);
       const path = join(root, name);
-      const folder = dirname(path);
-      const created = await mkdir(folder, { recursive: true, mode: 0o700 });
-      const draft = `${path}.${drawNonce()}.draft`;
+      const draft = join(drafts, drawNonce());
       let isNew: boolean;
       try {
         await using file = await open(draft, 'wx', 0o600);
-        await file.writeFile(bytes);
+        await file.writeFile(bytes, { signal });
         await file.sync();
-        isNew =
-          (await unless(
-            ['EEXIST'],
-            link(draft, path).then(() => true),
-          )) ?? false;
+        // The time of the file system, which may be that of another computer.
+        const { mtimeMs } = await file.stat();
+        if (Math.abs(mtimeMs - sweptMs) > draftMsMax) {
+          sweptMs = mtimeMs;
+          await removeDrafts(drafts, mtimeMs - draftMsMax);
+        }
+        isNew = await tryLink({ draft, path });
       } finally {
         await rm(draft, { force: true });
       }
-      const top = created === undefined ? folder : dirname(created);
-      for (let each = folder; ; each = dirname(each)) {
-        await syncFolder(each);
-        if (each.length <= top.length) return isNew;
+      // Also if the file or its folders were there: the call that made them may have failed.
+      for (let folder = path; folder.length > top.length; ) {
+        folder = dirname(folder);
+        // Above the root, this process may lack the right to read.
+        await unless(folder.length < root.length ? ['EACCES', 'EPERM'] : [], syncFolder(folder));
       }
+      top = root;
+      return isNew;
     },
-    async get(name) {
-      const file = await unless(['ENOENT'], open(join(root, name), 'r'));
-      return file?.createReadStream({ highWaterMark: 1_048_576 });
+    async get(name, { signal }) {
+      await using file = await unless(['ENOENT'], open(join(root, name), 'r'));
+      if (file === undefined) return undefined;
+      if ((await file.stat()).size > storedBytesMax)
+        throw new Error(`the file has more than ${storedBytesMax} bytes, so no backup wrote it`);
+      return piecesOf([await file.readFile({ signal })]);
     },
     async list(prefix, { after = '', limit }) {
       const names: string[] = [];
@@ -46,11 +66,42 @@ export function directoryStore(root: string): BackupStore {
       return { names, hasMore: false };
     },
     async delete(name) {
-      await rm(join(root, name), { force: true });
-      if (!name.includes('/')) return;
-      await unless(['ENOENT', 'ENOTEMPTY', 'EEXIST'], rmdir(dirname(join(root, name))));
+      const path = join(root, name);
+      await rm(path, { force: true });
+      // After a power cut, a cut must not come back without the objects that were deleted after it.
+      await unless(['ENOENT'], syncFolder(dirname(path)));
+      for (let folder = dirname(path); folder.length > root.length; folder = dirname(folder))
+        await unless(['ENOENT', 'ENOTEMPTY', 'EEXIST'], rmdir(folder));
     },
   };
+}
+
+async function tryLink({ draft, path }: { draft: string; path: string }): Promise<boolean> {
+  for (let count = 1; ; count++) {
+    try {
+      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+      await link(draft, path);
+      return true;
+    } catch (cause) {
+      const code = errorCodeOf(cause) ?? '';
+      const isOfLink = (cause as { readonly syscall?: string }).syscall === 'link';
+      if (isOfLink && code === 'EEXIST') return false;
+      if (isOfLink && ['EPERM', 'ENOTSUP', 'ENOSYS'].includes(code))
+        throw new Error(
+          `its file system makes no hard links (${code}); use another one, or for a mounted bucket its s3:// address`,
+          { cause },
+        );
+      if (code !== 'ENOENT' || count === linksMax) throw cause;
+    }
+  }
+}
+
+async function removeDrafts(folder: string, beforeMs: number): Promise<void> {
+  for (const name of await readdir(folder)) {
+    const path = join(folder, name);
+    const found = /^[\da-f]{32}$/.test(name) ? await unless(['ENOENT'], stat(path)) : undefined;
+    if (found !== undefined && found.mtimeMs < beforeMs) await rm(path, { force: true });
+  }
 }
 
 /** Reads only the folders that can have a wanted name. */

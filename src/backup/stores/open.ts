@@ -2,10 +2,12 @@
 // keeps no node from starting.
 
 import { resolve } from 'node:path';
+import process from 'node:process';
 import { invalidOption } from '../../base/errors.ts';
 import type { BackupAccess, BackupLocation, BackupStore } from '../../ports/backup-store.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { directoryStore } from './directory.ts';
+import { encryptedStore, plainStore } from './encryption.ts';
 
 export interface Opening {
   readonly location: BackupLocation;
@@ -22,11 +24,28 @@ export interface OpenedStore {
 }
 
 /** @throws INVALID_OPTION */
-export async function openStore({ location, option }: Opening): Promise<OpenedStore> {
-  if (typeof location !== 'string') return { store: location, title: 'the given store' };
-  const scheme = /^([a-z][a-z0-9+.-]*):\/\//i.exec(location)?.[1];
+export async function openStore(opening: Opening): Promise<OpenedStore> {
+  const { store, title } = await bareStore(opening);
+  const { key } = opening.access;
+  return { store: key === undefined ? plainStore(store) : encryptedStore(store, key), title };
+}
+
+async function bareStore(opening: Opening): Promise<OpenedStore> {
+  const { location, access, option } = opening;
+  const scheme = /^([a-z][a-z0-9+.-]+):\//i.exec(typeof location === 'string' ? location : '')?.[1];
+  if (typeof location === 'string' && /^s3:\/\//i.test(location)) {
+    const { s3Store } = await import('./s3.ts');
+    return { store: s3Store({ ...opening, location }, process.env), title: location };
+  }
   if (scheme !== undefined)
-    throw invalidOption(option, `has the unknown scheme "${scheme}"; give the path of a directory`);
+    throw invalidOption(
+      option,
+      `begins with "${scheme}:"; give the path of a directory, or s3://bucket/path with the URL of any other store than Amazon's in AWS_ENDPOINT_URL`,
+    );
+  for (const name of ['endpoint', 'region', 'credentials'] as const)
+    if (access[name] !== undefined)
+      throw invalidOption(option, `does not begin with s3://, so ${name} has no use; omit that`);
+  if (typeof location !== 'string') return { store: location, title: 'the given store' };
   // The process may change its working directory later.
   const path = resolve(location);
   return { store: directoryStore(path), title: path };

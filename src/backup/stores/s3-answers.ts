@@ -1,0 +1,112 @@
+// Reads what S3 answers: pages of a listing, and refusals, which become advice. Both are flat XML.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { shownJson } from '../../base/shown-json.ts';
+import { durationText } from '../../base/wording.ts';
+import type { S3Address } from './s3-address.ts';
+
+export interface S3Answer {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string | string[] | undefined>>;
+  readonly body: Buffer;
+}
+
+export interface S3Listing {
+  readonly keys: readonly string[];
+  /** Present if there are more pages. */
+  readonly token: string | undefined;
+}
+
+/** @throws MalformedBytesError S3 may send status 200 with XML that is not valid */
+export function parseListing(xml: string): S3Listing {
+  const [truncated] = textsOf(xml, 'IsTruncated');
+  const [token] = textsOf(xml, 'NextContinuationToken');
+  const keys = textsOf(xml, 'Key');
+  const isWhole =
+    xml.trimEnd().endsWith('</ListBucketResult>') &&
+    keys.length === xml.split('</Contents>').length - 1;
+  if (isWhole && truncated === 'false') return { keys, token: undefined };
+  if (isWhole && truncated === 'true' && token) return { keys, token };
+  throw new MalformedBytesError(
+    'its answer is not a whole listing; check that the endpoint is that of an S3 API',
+  );
+}
+
+/** S3's name for a refusal, such as `NoSuchKey`. */
+export function codeOf({ body }: S3Answer): string | undefined {
+  return textsOf(body.toString(), 'Code')[0];
+}
+
+/** Whether the same request may succeed a moment later. */
+export function isPassing(answer: S3Answer): boolean {
+  // 409 is a conflict with a concurrent write, and the two codes mean that the body has suffered.
+  return (
+    [408, 409, 429, 500, 502, 503, 504].includes(answer.status) ||
+    /^(?:RequestTimeout|BadDigest|IncompleteBody)$/.test(codeOf(answer) ?? '')
+  );
+}
+
+/** What has happened, then what to do. Of the body, which may repeat secrets, it has two fields. */
+export function refusalText(answer: S3Answer, address: S3Address, nowMs: number): string {
+  const code = codeOf(answer) ?? '';
+  const what = `it has answered ${answer.status}${/^\w{1,64}$/.test(code) ? ` ${code}` : ''}`;
+  const advice = adviceFor(answer, address, nowMs);
+  if (advice !== undefined) return `${what}; ${advice}`;
+  const [message] = textsOf(answer.body.toString(), 'Message');
+  if (message !== undefined) return `${what}: ${shownJson(message, 8_192)}`;
+  return isPassing(answer) ? what : `${what}; check that the endpoint is that of an S3 API`;
+}
+
+function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string | undefined {
+  const { status, headers, body } = answer;
+  const region = textsOf(body.toString(), 'Region')[0] ?? headers['x-amz-bucket-region'];
+  const isMisplaced = [301, 307, 400].includes(status) && region !== address.region;
+  if (isMisplaced && typeof region === 'string' && /^[\w-]{1,64}$/.test(region))
+    return `the bucket is in the region ${region}, not in ${address.region}: set AWS_REGION=${region}`;
+  if (status >= 300 && status < 400)
+    return 'redirects are not followed: set AWS_REGION or AWS_ENDPOINT_URL to where the bucket is';
+  switch (codeOf(answer)) {
+    case 'NoSuchBucket':
+      return `create the bucket ${address.bucket}, or correct its name`;
+    case 'InvalidAccessKeyId':
+      return 'it does not know the access key: check AWS_ACCESS_KEY_ID, and for a store other than Amazon S3, AWS_ENDPOINT_URL';
+    case 'SignatureDoesNotMatch':
+      return 'the secret does not belong to the access key, or a proxy changes requests: check AWS_SECRET_ACCESS_KEY';
+    case 'ExpiredToken':
+    case 'InvalidToken':
+    case 'InvalidTokenId':
+      return 'the session token is wrong or has expired: renew AWS_SESSION_TOKEN, or give the option credentials a function that renews it';
+    case 'RequestTimeTooSkewed': {
+      const aheadMs = nowMs - Date.parse(String(headers.date));
+      const by = Number.isNaN(aheadMs) ? '' : ` by ${durationText(Math.abs(aheadMs))}`;
+      return `the clocks of this computer and of the store differ${by}: set the one that is wrong`;
+    }
+    case 'AccessDenied':
+      return 'check the keys, and allow them s3:ListBucket and s3:GetObject, and for a node also s3:PutObject and s3:DeleteObject';
+    case 'NotImplemented':
+      return 'a backup needs a store with ListObjectsV2 and conditional writes (If-None-Match): upgrade it, or use another';
+    default:
+      return undefined;
+  }
+}
+
+const entities: Readonly<Record<string, string>> = {
+  amp: '&',
+  lt: '<',
+  gt: '>',
+  quot: '"',
+  apos: "'",
+};
+
+/** The texts of all elements with this name. */
+function textsOf(xml: string, name: string): string[] {
+  return Array.from(xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g')), ([, text = '']) =>
+    text.replace(
+      /&(?:(amp|lt|gt|quot|apos)|#(\d{1,7}|x[\da-fA-F]{1,6}));/g,
+      (all, word, digits) => {
+        const point = Number(`0${digits}`);
+        return entities[word] ?? (point <= 0x10_ffff ? String.fromCodePoint(point) : all);
+      },
+    ),
+  );
+}

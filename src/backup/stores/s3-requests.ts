@@ -1,0 +1,142 @@
+// Signs a request to S3, sends it, and repeats it after a failure that may pass. Requests go to the
+// bucket's URL alone: no redirect is followed, and no metadata service is asked for keys.
+
+import { createHash } from 'node:crypto';
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { AwsV4Signer } from 'aws4fetch';
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { seededRandom } from '../../base/random.ts';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
+import { type S3Credentials, storedBytesMax } from '../../ports/backup-store.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { backoffMs, pause } from '../../ports/pauses.ts';
+import { drawSeed } from '../../time/seed.ts';
+import type { S3Address } from './s3-address.ts';
+import { isPassing, refusalText, type S3Answer } from './s3-answers.ts';
+
+export const attemptsMax = 4;
+const pauses = { msMin: 100, msMax: 1_000 } as const;
+
+export interface S3Link {
+  readonly address: S3Address;
+  readonly clock: Clock;
+  /** An attempt is given up when its connection is silent for so long. */
+  readonly silenceMsMax: number;
+  credentials(): Promise<S3Credentials>;
+}
+
+export interface S3Request<Result> {
+  readonly method: 'GET' | 'PUT' | 'DELETE';
+  /** Follows the URL of the bucket, and is encoded. */
+  readonly target: string;
+  /** Written only if the name is free. */
+  readonly body?: Uint8Array;
+  readonly signal: AbortSignal;
+  /**
+   * @returns undefined if the answer is a refusal
+   * @throws MalformedBytesError the request is repeated
+   */
+  read(answer: S3Answer): Result | undefined;
+}
+
+/** @throws BACKUP_STORE_FAILED, which says what to do, and shows no secret */
+export async function ask<Result>(link: S3Link, request: S3Request<Result>): Promise<Result> {
+  const { address, clock } = link;
+  const { signal } = request;
+  for (let count = 1; ; count++) {
+    signal.throwIfAborted();
+    const credentials = await link.credentials();
+    let problem: string;
+    let status: number | undefined;
+    try {
+      const answer = await send(link, request, credentials);
+      const result = request.read(answer);
+      if (result !== undefined) return result;
+      problem = refusalText(answer, address, clock.wallMs());
+      if (!isPassing(answer)) status = answer.status;
+    } catch (error) {
+      signal.throwIfAborted();
+      problem = error instanceof MalformedBytesError ? error.message : connectionText(error);
+    }
+    if (status !== undefined || count === attemptsMax) {
+      for (const secret of [credentials.secretAccessKey, credentials.sessionToken])
+        if (secret) problem = problem.replaceAll(secret, '…');
+      throw failed(address, problem.slice(0, 400), status);
+    }
+    // In a command, nothing else may keep the process alive.
+    const alive = clock.keepAlive?.();
+    await pause(clock, backoffMs(seededRandom(drawSeed()), count, pauses), { signal });
+    alive?.cancel();
+  }
+}
+
+/** @param status of a refusal that will not pass by itself */
+export function failed(address: S3Address, reason: string, status?: number): KommanderError {
+  const { bucketUrl, bucket, path } = address;
+  return new KommanderError(
+    `the store of the backup, s3://${bucket}/${path} at ${new URL(bucketUrl).host}, has failed: ${reason}`,
+    { code: 'BACKUP_STORE_FAILED', details: { reason, status } },
+  );
+}
+
+async function send(
+  { address, clock, silenceMsMax }: S3Link,
+  { method, target, body, signal }: S3Request<unknown>,
+  credentials: S3Credentials,
+): Promise<S3Answer> {
+  const { accessKeyId, secretAccessKey, sessionToken = '' } = credentials;
+  const { url, headers } = await new AwsV4Signer({
+    ...{ accessKeyId, secretAccessKey, sessionToken, service: 's3', region: address.region },
+    method,
+    url: address.bucketUrl + target,
+    datetime: new Date(clock.wallMs()).toISOString().replace(/[:-]|\.\d+/g, ''),
+    // The signature covers the MD5, and so the body, which needs no second hash.
+    headers: body
+      ? { 'if-none-match': '*', 'content-md5': createHash('md5').update(body).digest('base64') }
+      : {},
+  }).sign();
+  const { promise, resolve, reject } = Promise.withResolvers<S3Answer>();
+  const sent = (url.protocol === 'https:' ? https : http).request(url, {
+    method,
+    signal,
+    timeout: silenceMsMax,
+    headers: { ...Object.fromEntries(headers), ...(body && { 'content-length': body.byteLength }) },
+  });
+  const fail = (error: unknown): void => {
+    reject(error);
+    sent.destroy();
+  };
+  sent.on('error', fail);
+  sent.on('timeout', () => fail(new Error(`it was silent for ${silenceMsMax} ms`)));
+  sent.on('response', (response) => {
+    const pieces: Buffer[] = [];
+    let byteCount = 0;
+    response.on('error', fail);
+    response.on('data', (piece: Buffer) => {
+      pieces.push(piece);
+      byteCount += piece.byteLength;
+      if (byteCount > storedBytesMax)
+        fail(new MalformedBytesError(`its answer has more than ${storedBytesMax} bytes`));
+    });
+    response.on('end', () => {
+      const { statusCode: status = 0, headers } = response;
+      resolve({ status, headers, body: Buffer.concat(pieces) });
+      // A refusal may come before the body is sent, and the store may never read the rest.
+      if (!sent.writableFinished) sent.destroy();
+    });
+  });
+  sent.end(body);
+  return promise;
+}
+
+function connectionText(error: unknown): string {
+  const code = errorCodeOf(error) ?? '';
+  const what = messageOf(error).trim() || code;
+  if (/CERT|SIGNATURE/.test(code))
+    return `${what}; if a private authority has signed its certificate, name that in NODE_EXTRA_CA_CERTS`;
+  if (code === 'EPROTO' || code.startsWith('ERR_SSL'))
+    return 'it does not speak TLS; check whether the endpoint begins with http://';
+  return `${what}; check the endpoint, the region and the network`;
+}

@@ -1,0 +1,163 @@
+// Keeps objects in a bucket of S3, or of a store with the same API. One request writes an object,
+// since S3 takes 5 GB without parts. The store must refuse to overwrite, which a probe finds out.
+
+import { invalidOption } from '../../base/errors.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type {
+  BackupAccess,
+  BackupStore,
+  ListCall,
+  ListedPage,
+  S3Credentials,
+} from '../../ports/backup-store.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { piecesOf } from './pieces.ts';
+import { addressOf, type Environment, type S3Address } from './s3-address.ts';
+import { codeOf, parseListing } from './s3-answers.ts';
+import { ask, attemptsMax, failed, type S3Link } from './s3-requests.ts';
+
+/** It is no valid name, so no listing has it. It stays, so that nodes may probe at once. */
+const probeName = 'conditions.probe';
+/** Pages for one call of `list`. A page may be short or empty, or have the objects of others. */
+export const pagesMax = 100;
+
+export interface S3Opening {
+  readonly location: string;
+  readonly option: string;
+  readonly access: BackupAccess;
+  readonly clock: Clock;
+}
+
+/** @throws INVALID_OPTION */
+export function s3Store(opening: S3Opening, environment: Environment): BackupStore {
+  const { access, clock } = opening;
+  const address = addressOf(opening, access, environment);
+  const link: S3Link = {
+    address,
+    clock,
+    silenceMsMax: Math.ceil((access.timeoutMs ?? 60_000) / attemptsMax),
+    credentials: credentialsOf(opening, address, environment),
+  };
+  const targetOf = (name: string): string => encoded(address.path + name).replaceAll('%2F', '/');
+  const put = (name: string, body: Uint8Array, signal: AbortSignal): Promise<boolean> =>
+    ask(link, {
+      ...{ method: 'PUT', target: targetOf(name), body, signal },
+      read: ({ status }) => (status === 200 || status === 412 ? status === 200 : undefined),
+    });
+  let isProbed = false;
+  return {
+    async putIfAbsent(name, bytes, { signal }) {
+      const probe = (): Promise<boolean> => put(probeName, Uint8Array.of(0x0a), signal);
+      if (!isProbed && (await probe()) && (await probe()))
+        throw failed(
+          address,
+          'it ignores If-None-Match, so two writers could overwrite each other; upgrade it, or use another store or a directory',
+        );
+      isProbed = true;
+      return put(name, bytes, signal);
+    },
+    async get(name, { signal }) {
+      // The object is read whole, so that a connection that breaks is one more attempt.
+      const body = await ask(link, {
+        ...{ method: 'GET', target: targetOf(name), signal },
+        read(answer) {
+          if (answer.status === 200) return answer.body;
+          return codeOf(answer) === 'NoSuchKey' ? false : undefined;
+        },
+      });
+      return body === false ? undefined : piecesOf([body]);
+    },
+    list: (prefix, call) => list(link, prefix, call),
+    async delete(name, { signal }) {
+      await ask(link, {
+        ...{ method: 'DELETE', target: targetOf(name), signal },
+        read: (answer) => answer.status < 300 || codeOf(answer) === 'NoSuchKey' || undefined,
+      });
+    },
+  };
+}
+
+async function list(link: S3Link, prefix: string, call: ListCall): Promise<ListedPage> {
+  const { after, limit, signal } = call;
+  const { path } = link.address;
+  const names: string[] = [];
+  // SeaweedFS forgets the prefix if the start is before it.
+  let position =
+    after !== undefined && after >= prefix ? `&start-after=${encoded(path + after)}` : '';
+  for (let count = 0; count < pagesMax; count++) {
+    // One name more tells whether there are more. Further pages are for passing over other objects.
+    const keysMax = count === 0 ? Math.min(limit + 1, 1_000) : 1_000;
+    const target = `?list-type=2&max-keys=${keysMax}&prefix=${encoded(path + prefix)}${position}`;
+    const { keys, token } = await ask(link, {
+      ...{ method: 'GET', target, signal },
+      read: ({ status, body }) => (status === 200 ? parseListing(body.toString()) : undefined),
+    });
+    for (const key of keys) {
+      const name = key.slice(path.length);
+      if (!/^[a-z0-9-]+(?:\/[a-z0-9-]+)*$/.test(name) && key.startsWith(path)) continue;
+      // A wrong order would make an old cut pass for the newest.
+      if (!key.startsWith(path + prefix) || name <= (names.at(-1) ?? after ?? ''))
+        throw failed(link.address, 'it does not list the wanted names in order; use another store');
+      names.push(name);
+    }
+    if (token === undefined || names.length > limit)
+      return { names: names.slice(0, limit), hasMore: names.length > limit };
+    if (names.length === 1_000) return { names, hasMore: true };
+    position = `&continuation-token=${encoded(token)}`;
+  }
+  throw failed(
+    link.address,
+    `${pagesMax} pages of a listing had too few objects of the backup; give it a path of its own`,
+  );
+}
+
+/** The function is asked for every request: AWS's chain keeps keys, and renews them in time. */
+function credentialsOf(
+  { access: { credentials }, option }: S3Opening,
+  address: S3Address,
+  environment: Environment,
+): S3Link['credentials'] {
+  if (credentials !== undefined)
+    return async () => {
+      let given: unknown;
+      try {
+        given = await credentials();
+      } catch (cause) {
+        throw failed(address, `the function credentials has failed: ${messageOf(cause)}`);
+      }
+      if (isCredentials(given)) return given;
+      throw failed(
+        address,
+        'the function credentials must return { accessKeyId, secretAccessKey, sessionToken? }, as texts without spaces',
+      );
+    };
+  // Files of secrets often end with a newline.
+  const given = {
+    accessKeyId: environment.AWS_ACCESS_KEY_ID?.trim(),
+    secretAccessKey: environment.AWS_SECRET_ACCESS_KEY?.trim(),
+    sessionToken: environment.AWS_SESSION_TOKEN?.trim(),
+  };
+  if (isCredentials(given)) return async () => given;
+  throw invalidOption(
+    option,
+    'is in S3, but the keys are missing or not valid; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a program give the option credentials. Profiles and instance roles are not looked up',
+  );
+}
+
+/** The error for a header that is not valid would show its value. */
+function isCredentials(given: unknown): given is S3Credentials {
+  if (!isObject(given)) return false;
+  const isWord = (text: unknown): boolean => typeof text === 'string' && /^[!-~]+$/.test(text);
+  const { accessKeyId, secretAccessKey, sessionToken } = given;
+  const hasSecret = typeof secretAccessKey === 'string' && secretAccessKey !== '';
+  return isWord(accessKeyId) && hasSecret && (!sessionToken || isWord(sessionToken));
+}
+
+/** As the signature encodes it, since some servers check it against the URL as it was sent. */
+function encoded(text: string): string {
+  return encodeURIComponent(text).replace(
+    /[!'()*]/g,
+    (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`,
+  );
+}
