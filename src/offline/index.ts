@@ -4,6 +4,7 @@
 // call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts, which must not
 // load the engines.
 
+export { timeOf, understoodText } from '../backup/times.ts';
 export type {
   Heard,
   MemberAnswer,

@@ -39,14 +39,18 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(placeOptionTable, place);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
-  if (isPath && !['records', 'states'].some((name) => existsSync(join(location, name))))
+  if (isPath && !['records', 'states'].some((name) => existsSync(join(location, name)))) {
+    if (access.key !== undefined && existsSync(join(location, manifestName)))
+      throw invalidOption('key', 'is given, but a single backup is not encrypted; omit it');
     return { kind: 'single', directory: location };
+  }
   const objects: Objects = {
     ...opened,
     clock: systemClock,
     timeoutMs: Number(access.timeoutMs),
     signal: new AbortController().signal,
-    mayRepeat: (_, count) => count < attemptsMax,
+    // A wrong key or a missing bucket is told at once.
+    mayRepeat: ({ details }, count) => details.status === undefined && count < attemptsMax,
   };
   const head = await newestRecord(objects);
   if (head === undefined || head.spans.length === 0)
@@ -78,7 +82,7 @@ export async function openSource(
 }
 
 function millisecondsOf(at: unknown): number {
-  if (typeof at === 'string') return timeOf(at);
+  if (typeof at === 'string') return timeOf(at, systemClock.wallMs());
   if (at instanceof Date && at.getTime() >= 0) return at.getTime();
   throw invalidOption('at', 'is not valid; expected a Date, or a time as text');
 }
