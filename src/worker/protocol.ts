@@ -21,6 +21,7 @@ import type { RoutedAnswer } from '../node/shared/api/routing.ts';
 import type { PackedResult } from '../node/shared/formats/results.ts';
 import type { WriteTrace } from '../node/shared/state/telemetry.ts';
 import type { CallCredentials, ClientCall } from '../ports/authenticate.ts';
+import type { BackupOptions, S3Credentials } from '../ports/backup-store.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
@@ -287,8 +288,15 @@ export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>
       | 'listeners'
       | 'worker'
       | 'memoryGauge'
+      | 'backup'
     >
   >;
+  readonly backup:
+    | {
+        readonly plain: Omit<BackupOptions, 'credentials'>;
+        readonly credentials: CallbackId<() => Promise<S3Credentials>> | undefined;
+      }
+    | undefined;
   readonly discovery: Pick<Discovery, 'fixedNodes'> | undefined;
   readonly hasMachines: boolean;
   /** The names of the option `machines`, each with whether it is also `stateMachine`. */

@@ -5,6 +5,7 @@ import { invalidOption } from '../../base/errors.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
+import type { BackupOptions } from '../../ports/backup-store.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
 import { blueprintOf } from '../../ports/portable.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -28,22 +29,17 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     worker: _,
     memoryGauge,
     backup,
-    ...rest
+    ...plain
   } = options;
   if (clock !== undefined && clock !== systemClock)
     throw invalidOption(
       'clock',
       'cannot be used in a worker thread; omit it, or omit the option worker',
     );
-  if (!isPlain(backup, 0))
-    throw invalidOption(
-      'backup',
-      'has a store or a function, which cannot reach a worker thread; give the place as text, or omit the option worker',
-    );
-  const plain = { ...rest, backup: backup as SentOptions['plain']['backup'] };
   return {
     // The thread does not see the gauge, by which the application asks for the guard.
     plain: memoryGauge ? { ...plain, memoryGuard: plain.memoryGuard ?? true } : plain,
+    backup: backup && sentBackup(channel, backup),
     wal: sentBlueprint(channel, 'wal', wal),
     transport: sentBlueprint(channel, 'transport', transport),
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
@@ -51,6 +47,26 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     names: Object.entries(machines).map(([name, each]) => [name, each === stateMachine]),
     hasLogger: logger !== undefined,
     eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],
+  };
+}
+
+function sentBackup(channel: ChannelToThread, backup: BackupOptions): SentOptions['backup'] {
+  const { credentials, ...rest } = backup;
+  const isHook = typeof credentials === 'function';
+  const plain = isHook ? rest : backup;
+  if (!isPlain(plain, 0))
+    throw invalidOption(
+      'backup',
+      'has a store or a function, which cannot reach a worker thread; give the place as text, or omit the option worker',
+    );
+  if (!isHook) return { plain, credentials: undefined };
+  return {
+    plain,
+    credentials: channel.register(async () => {
+      // A provider may return more, which need not be plain data.
+      const { accessKeyId, secretAccessKey, sessionToken } = { ...(await credentials()) };
+      return { accessKeyId, secretAccessKey, sessionToken };
+    }),
   };
 }
 

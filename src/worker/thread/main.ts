@@ -10,6 +10,7 @@ import { openHost } from '../../node/opening.ts';
 import { noteBug } from '../../node/services/diagnosis/bugs.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
+import type { BackupOptions } from '../../ports/backup-store.ts';
 import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';
@@ -55,6 +56,7 @@ async function open(): Promise<Picture> {
       ...options.plain,
       ...adapters,
       memoryGauge: standIns.gauge,
+      backup: options.backup && backupOf(options.backup),
       ...(options.discovery && { discovery: discoveryOf(options.discovery) }),
       ...standIns.factories(options),
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
@@ -118,6 +120,12 @@ function authenticateOf({ authenticate, authorize }: SentAuthenticate): Authenti
     if (typeof verdict !== 'number') return verdict === true;
     return async (call) => (await channel.call(authorize, verdict, call)) === true;
   };
+}
+
+function backupOf({ plain, credentials }: NonNullable<SentOptions['backup']>): BackupOptions {
+  if (credentials === undefined) return plain;
+  const ask = async () => must(await channel.call(credentials), 'the function stays registered');
+  return { ...plain, credentials: ask };
 }
 
 function discoveryOf(known: SentOptions['discovery']): Discovery {
