@@ -10,17 +10,19 @@ import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { checkDirectory } from '../../net/index.ts';
-import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import type { Listing, Place } from '../../offline/index.ts';
+import { backupAccessOf, backupAccessTable } from '../../server/options/backup.ts';
 import { memberItems } from '../../server/options/discovery.ts';
+import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import { variableOf } from '../../server/options/table.ts';
-import { checkText, cutText, type ListingJson, listingText } from '../text/backup.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { addClusterCommand, addCommand, addOptions } from '../command.ts';
 import type { HttpReply } from '../remote/http-client.ts';
 import { askedUrl, request } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
+import { checkText, cutText, type ListingJson, listingText } from '../text/backup.ts';
 import { restoredText } from '../text/restore.ts';
 
 interface BackupFlags {
@@ -29,13 +31,18 @@ interface BackupFlags {
 
 interface PlaceFlags {
   readonly from: string;
+  readonly backupKeyFile?: string | undefined;
+  readonly backupEndpoint?: string | undefined;
 }
 
 interface RestoreFlags extends Readonly<Record<string, string | undefined>> {
   readonly from: string;
 }
 
-const fromFlag = ['--from <PLACE>', 'what `--backup-to` names, or `kommander backup` wrote'] as const;
+const fromFlag = [
+  '--from <PLACE>',
+  'what `--backup-to` names, or `kommander backup` wrote',
+] as const;
 
 export function addBackupCommands(program: Command): void {
   const backup = addClusterCommand(program, {
@@ -48,14 +55,14 @@ export function addBackupCommands(program: Command): void {
   })
     .option('--out <DIR>', 'directory to create; it must not exist yet (required)')
     .action(runBackup);
-  addCommand(backup, {
+  const list = addCommand(backup, {
     name: 'list',
     summary: 'show the times to which a backup can be restored',
     examples: { 'Look for gaps': 'kommander backup list --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
     .action(runList);
-  addCommand(backup, {
+  const check = addCommand(backup, {
     name: 'check',
     summary: 'read all of a backup, and verify it',
     description: 'Reads and verifies all that any time of a backup needs. Exits with 1 on damage.',
@@ -73,20 +80,24 @@ export function addBackupCommands(program: Command): void {
       'has an id of its own: nodes of the old one cannot join it. Without --node-id and --members, it is a single node.',
     examples: {
       'Make a single node with the data of some time':
-        'kommander restore --from /mnt/backups/shop --at 2026-12-26T14:03:00Z --data ./then',
+        'kommander restore --from s3://backups/shop --at 10m-ago --data ./then',
       'Prepare node a; then do the same for b and c':
         'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +
         '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
     },
   })
     .requiredOption(...fromFlag)
-    .option('--at <TIME>', 'the time to restore from a continuous backup (default: the newest)')
+    .option(
+      '--at <TIME>',
+      "the time to restore from a continuous backup: '2026-12-26 14:03', in the local zone unless one follows, or 10m-ago (default: the newest)",
+    )
     .option(
       '--attempt <N>',
       'raise it on all members to restore the same backup again (default: 1)',
     );
   const { nodeId, members, discovery, data, wal } = serveOptionTable;
   addOptions(restore, { nodeId, members, discovery, data, wal });
+  for (const command of [list, check, restore]) addOptions(command, backupAccessTable);
   restore.action(runRestore);
 }
 
@@ -157,8 +168,14 @@ async function* received(
 }
 
 /** How the commands reach a backup. */
-function placeOf({ from }: PlaceFlags): Place {
-  return { from };
+function placeOf(flags: PlaceFlags): Place {
+  const variable = (name: string): string | undefined => process.env[variableOf(name)] || undefined;
+  const access = backupAccessOf({
+    backupKeyFile: flags.backupKeyFile ?? variable('backupKeyFile'),
+    backupKey: variable('backupKey'),
+    backupEndpoint: flags.backupEndpoint ?? variable('backupEndpoint'),
+  });
+  return { from: flags.from, ...access };
 }
 
 async function runList(flags: PlaceFlags, command: Command): Promise<void> {
@@ -187,21 +204,28 @@ function periodsOf({ periods }: Listing): ListingJson['periods'] {
 }
 
 async function runRestore(
-  { from, at, attempt = '1', ...given }: RestoreFlags,
+  { from, backupKeyFile, backupEndpoint, at, attempt = '1', ...given }: RestoreFlags,
   command: Command,
 ): Promise<void> {
-  const flags = isAlone(given) ? { ...given, nodeId: 'local', members: 'local=127.0.0.1:8001' } : given;
+  const flags = isAlone(given)
+    ? { ...given, nodeId: 'local', members: 'local=127.0.0.1:8001' }
+    : given;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
+  const place = placeOf({ from, backupKeyFile, backupEndpoint });
+  const { timeOf, understoodText } = await import('../../offline/index.ts');
+  const nowMs = systemClock.wallMs();
+  const atMs = at === undefined ? undefined : timeOf(at, nowMs);
+  const understood = atMs === undefined ? '' : `--at is ${understoodText(atMs, nowMs)}\n`;
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../server/serve/serve.ts');
   const { name, wal } = await openWal(options, () => {});
   const { restoreBackup } = await import('../../index.ts');
   const restored = await withProgress(command, 'restoring', (progress) =>
     restoreBackup({
-      ...placeOf({ from }),
-      at,
+      ...place,
+      at: atMs === undefined ? undefined : new Date(atMs),
       wal,
       nodeId,
       members,
@@ -209,8 +233,13 @@ async function runRestore(
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
   );
-  show(command, { node: nodeId, ...restored, data, wal: name, members }, () =>
-    cutText(restored, memberItems(members).length) + restoredText(restored, options, name),
+  show(
+    command,
+    { node: nodeId, ...restored, data, wal: name, members },
+    () =>
+      understood +
+      cutText(restored, memberItems(members).length) +
+      restoredText(restored, options, name),
   );
 }
 

@@ -26,6 +26,7 @@ import { nameAmong } from '../input/spellings.ts';
 import { checkVariables, clientVariables, plainText } from '../input/variables.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
+import { backupAccessTable } from './backup.ts';
 import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './cluster.ts';
 import { isIdList } from './discovery.ts';
 import { addDevelopmentDefaults, machinesProblem, usualListen } from './machines.ts';
@@ -184,7 +185,7 @@ export const serveOptionTable = {
   },
   backupTo: {
     value: { ...directory, placeholder: 'PLACE' },
-    help: 'back up continuously into this directory, which all nodes share',
+    help: 'back up continuously to s3://bucket/path, or into a directory that all nodes share',
     note: 'the same on every node',
     otherwise: 'no backup',
   },
@@ -193,6 +194,7 @@ export const serveOptionTable = {
     help: 'how far back the continuous backup can be restored',
     otherwise: '7d',
   },
+  ...backupAccessTable,
   partitions: {
     value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of application partitions that the cluster begins with',
@@ -461,6 +463,12 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
   if (options.backupKeep !== undefined && options.backupTo === undefined) {
     const problem = '--backup-keep has no effect without --backup-to';
     throw badOptions([{ name: 'backupKeep', problem }], help);
+  }
+  // The variables also serve the commands that read a backup.
+  for (const name of options.backupTo === undefined ? Object.keys(backupAccessTable) : []) {
+    if ((given.get(name)?.origin ?? variableOf(name)) === variableOf(name)) continue;
+    const problem = `${flagOf(name)} has no effect without --backup-to`;
+    throw badOptions([{ name, problem }], help);
   }
   if (wal !== 'memory' && data === undefined) {
     const withWal = wal === undefined ? '' : ` with --wal ${wal}`;

@@ -22,6 +22,7 @@ import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '..
 import { memoryWal } from '../../wal/memory.ts';
 import { openServerApi, openServicesApi } from '../api.ts';
 import { openKeyStore } from '../keys/opening.ts';
+import { backupAccessOf } from '../options/backup.ts';
 import { clusterOptionsOf } from '../options/cluster.ts';
 import type { OptionSources, ServeOptions, WalName } from '../options/serve.ts';
 import { type Log, openLog } from './log.ts';
@@ -158,8 +159,10 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
   };
 }
 
-function backupOf({ backupTo: to, backupKeep }: ServeOptions): NodeOptions['backup'] {
-  return to === undefined ? undefined : { to, keep: backupKeep && 1_000 * backupKeep };
+function backupOf(options: ServeOptions): NodeOptions['backup'] {
+  const { backupTo: to, backupKeep } = options;
+  if (to === undefined) return undefined;
+  return { to, keep: backupKeep && 1_000 * backupKeep, ...backupAccessOf(options) };
 }
 
 function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {

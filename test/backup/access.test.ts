@@ -1,0 +1,126 @@
+// Keys for S3 and for encryption reach a backup from a program, a worker thread, the server and the
+// commands, and a wrong one is told.
+// Slow: cuts are taken in real seconds.
+
+import assert from 'node:assert/strict';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { openNode } from '../../src/index.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { openServer } from '../../src/server/serve/serve.ts';
+import { testCluster } from '../../src/testing/index.ts';
+import { serveOptions } from '../server/support.ts';
+import { runCommand } from '../support/command-line.ts';
+import { memoryStore } from '../support/memory-store.ts';
+import { freePorts } from '../support/ports.ts';
+import { faultyProxy, s3Bucket, s3Keys, serveHttp, simpleS3 } from '../support/s3-servers.ts';
+import { until } from '../support/until.ts';
+import { wallet } from '../support/wallet.ts';
+
+const [key, otherKey] = ['0f'.repeat(32), 'f0'.repeat(32)];
+const bucket = `s3://${s3Bucket}/shop`;
+const variables = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hush', AWS_REGION: 'r' };
+
+async function folder(t: TestContext): Promise<string> {
+  const path = await mkdtemp(join(tmpdir(), 'kommander-'));
+  t.after(() => rm(path, { recursive: true, force: true }));
+  return path;
+}
+
+test('a node in a worker thread asks the function credentials, and outlasts its failure', async (t) => {
+  await using store = await simpleS3();
+  const signers = new Set<string | undefined>();
+  await using proxy = await faultyProxy(store, ({ headers }) => {
+    signers.add(/=([\w-]+)\//.exec(headers.authorization ?? '')?.[1]);
+    return undefined;
+  });
+  let hasRole = false;
+  const credentials = async () => (hasRole ? { ...s3Keys, renew() {} } : assert.fail('no role'));
+  const backup = { to: bucket, endpoint: proxy.endpoint, credentials, key };
+  const options = { data: await folder(t), machines: { wallet }, logger() {} };
+  await using node = await openNode({ ...options, worker: true, backup });
+  await until(
+    () => /credentials has failed: no role/.test(node.status().backup?.failure ?? ''),
+    50,
+  );
+  hasRole = true;
+  await until(() => node.status().backup?.newestCutMs !== undefined, 50);
+  assert.deepEqual([...signers], [s3Keys.accessKeyId]);
+});
+
+test('a writer adds nothing to a backup that has another key, or none', async () => {
+  const cases = [
+    [key, otherKey, /key is not the one/],
+    [key, undefined, /key is missing/],
+    [undefined, key, /is not encrypted/],
+  ] as const;
+  for (const [first, second, failure] of cases) {
+    const to = memoryStore();
+    await using cluster = await testCluster({ nodes: 1, backup: { to, key: first }, logger() {} });
+    await cluster.advance(2_000);
+    await cluster.stop('a');
+    const names = [...to.objects.keys()];
+    const node = await cluster.start('a', { backup: { to, key: second } });
+    await node.replicate(1, 'note', Uint8Array.of(1));
+    await cluster.advance(3_000);
+    assert.match(node.status().backup?.failure ?? '', failure);
+    assert.deepEqual([...to.objects.keys()], names);
+  }
+});
+
+test('the server and the commands take the key and the endpoint, and say how they read a time', async (t) => {
+  const directory = await folder(t);
+  const keyFile = join(directory, 'key');
+  await writeFile(keyFile, `${key}\n`);
+  await using store = await simpleS3();
+  const { env } = process;
+  process.env = { ...variables };
+  t.after(() => Object.assign(process, { env }));
+  const [port] = await freePorts(1);
+  const access = { backupTo: bucket, backupKeyFile: keyFile, backupEndpoint: store.endpoint };
+  const options = serveOptions('a', { a: `127.0.0.1:${port}` }, { ...access, partitions: 1 });
+  const server = await openServer(options, () => {});
+  const place = ['--from', bucket, '--backup-endpoint', store.endpoint];
+  const list = (more: Record<string, string>, ...flags: string[]) =>
+    runCommand(['backup', 'list', ...place, ...flags], more);
+  try {
+    await until(async () => (await list({ KOMMANDER_BACKUP_KEY: key })).code === 0, 200);
+  } finally {
+    await server.close();
+  }
+
+  const restore = ['restore', ...place, '--data', join(directory, 'then'), '--at', 'now'];
+  assert.match((await runCommand(restore)).stderr, /key is missing.*--backup-key-file/);
+  const restored = await runCommand([...restore, '--backup-key-file', keyFile]);
+  assert.match(restored.stdout, /^--at is .* UTC, 0 ms ago\nchose the cut of/, restored.stderr);
+  const refusals: [Record<string, string>, string[], RegExp][] = [
+    [{ KOMMANDER_BACKUP_KEY: otherKey }, [], /key is not the one/],
+    [{ KOMMANDER_BACKUP_KEY: 'password' }, [], /openssl rand -hex 32/],
+    [{ KOMMANDER_BACKUP_KEY: key }, ['--backup-key-file', keyFile], /only one of them/],
+    [{}, ['--backup-key-file', key], /names a file, not the key/],
+  ];
+  for (const [more, flags, message] of refusals) {
+    const { code, stderr } = await list(more, ...flags);
+    assert.equal(code, 2);
+    assert.match(stderr, message);
+    assert.doesNotMatch(stderr, /0f0f0f|password/);
+  }
+
+  let count = 0;
+  await using refusing = await serveHttp((_, response) => {
+    count += 1;
+    response.writeHead(404).end('<Code>NoSuchBucket</Code>');
+  });
+  const missing = await list({}, '--backup-endpoint', refusing.endpoint);
+  assert.match(missing.stderr, /create the bucket backups/);
+  assert.equal(count, 1);
+
+  const flags = { nodeId: 'a', wal: 'memory', members: 'a=127.0.0.1:1' };
+  readServeOptions({ flags, environment: { KOMMANDER_BACKUP_KEY: key } });
+  assert.throws(
+    () => readServeOptions({ flags: { ...flags, backupKeyFile: keyFile }, environment: {} }),
+    /--backup-key-file has no effect without --backup-to/,
+  );
+});
