@@ -1,5 +1,6 @@
 // The table of all decoders, and why some exported functions with the name of one have no entry.
 
+import { backupStoreDecoders } from './backup-store-decoders.ts';
 import type { Decoder } from './decoder.ts';
 import { hostDecoders } from './host-decoders.ts';
 import { ledgerDecoders } from './ledger-decoders.ts';
@@ -15,6 +16,7 @@ export const decoders: readonly Decoder[] = [
   ...wireDecoders,
   ...typedDecoders,
   ...storeDecoders,
+  ...backupStoreDecoders,
   ...hostDecoders,
   ...mapDecoders,
   ...ledgerDecoders,
