@@ -5,7 +5,9 @@
 
 export type { TestCluster, TestClusterOptions, TestNodeOptions } from './cluster/api.ts';
 export { checkDeployment, type DeploymentCheck } from './cluster/deployment.ts';
+export type { ReplayReport } from './cluster/replay.ts';
 export { testCluster } from './cluster/test-cluster.ts';
+export { backupStoreContract } from './contracts/backup-store.ts';
 export { clockContract } from './contracts/clock.ts';
 export { discoveryContract } from './contracts/discovery.ts';
 export type { ContractRunner } from './contracts/runner.ts';

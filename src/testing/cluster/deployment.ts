@@ -1,11 +1,13 @@
 // Plays the deployment of a new definition of a machine on a test cluster, as an operator would:
-// node by node with the switch held back, back again, and then for good.
+// node by node with the switch held back, back again, and then for good. With a backup,
+// `replay.ts` tries it on real data instead.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { MachineFactory } from '../../ports/state-machine.ts';
 import type { TestCluster, TestClusterOptions, TestNodeOptions } from './api.ts';
+import type { BackupCheck, ReplayReport } from './replay.ts';
 import { testCluster } from './test-cluster.ts';
 
 type Defined = MachineFactory & { readonly definition: object };
@@ -42,6 +44,14 @@ const loadsPerStep = 3;
 const switchLooks = { countMax: 600, pauseMs: 100 } as const;
 
 /**
+ * Migrates the states in a backup, runs the commands after them with `from` and with `to`, and
+ * lists those whose results, refusals, events or timers differ.
+ *
+ * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED; an `Error` that names the partition
+ *   in which a migration fails, or a replica would stop
+ */
+export function checkDeployment(check: BackupCheck): Promise<ReplayReport>;
+/**
  * Deploys `to` over `from` under load: node by node with `holdVersions`, back to `from`, to `to`
  * without a hold, and through one more restart after the switch. After every restart it compares
  * the replicas.
@@ -49,12 +59,27 @@ const switchLooks = { countMax: 600, pauseMs: 100 } as const;
  * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a
  *   command has a bug, `load` fails, or the switch is blocked
  */
-export async function checkDeployment<From extends Defined, To extends Defined>(
+export function checkDeployment<From extends Defined, To extends Defined>(
   check: DeploymentCheck<From, To>,
-): Promise<void> {
+): Promise<void>;
+export async function checkDeployment(
+  check: BackupCheck | DeploymentCheck<Defined, Defined>,
+): Promise<ReplayReport | void> {
   for (const option of ['from', 'to'] as const)
     if (check?.[option]?.definition === undefined)
       throw invalidOption(option, 'must be a result of defineMachine');
+  if (!('backup' in check)) return deploy(check);
+  for (const option of Object.keys(check))
+    if (!['from', 'to', 'backup', 'machine'].includes(option))
+      throw invalidOption(option, 'has no use beside backup; omit it, or make two checks');
+  if (!check.backup) throw invalidOption('backup', 'must be a place, or { from, at }');
+  const { replayBackup } = await import('./replay.ts');
+  return replayBackup(check);
+}
+
+async function deploy<From extends Defined, To extends Defined>(
+  check: DeploymentCheck<From, To>,
+): Promise<void> {
   if (typeof check.load !== 'function') throw invalidOption('load', 'must be a function');
   const { from, to } = check;
   const cluster = await testCluster({ ...check.cluster, ...optionsFor(check, from) });

@@ -1,0 +1,128 @@
+// A replica without a node that tells what each command and each timer has come to: its result or
+// refusal, and the events and timers that it has asked for.
+
+import { must } from '../../base/assert.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { Failure } from '../../typed/commands/outcome.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { defineMachine, instanceOf } from '../../typed/machine.ts';
+import { Context, Refused } from '../../typed/service/context.ts';
+import { decodeValue } from '../../typed/service/formats.ts';
+
+/** It has only the fields that apply. A timer has no result. */
+export interface CommandOutcome {
+  readonly result?: unknown;
+  /** The code that the command has given to `refuse`, and its details. */
+  readonly refusal?: string;
+  readonly details?: unknown;
+  /** The message of any other failure. */
+  readonly error?: string;
+  readonly events?: readonly { readonly name: string; readonly data: unknown }[];
+  /** Those that it has set; one that it has cancelled has only its `id`. */
+  readonly timers?: readonly {
+    readonly id: string;
+    readonly dueMs?: number;
+    readonly command?: string;
+    readonly input?: unknown;
+  }[];
+}
+
+export interface Firing {
+  readonly command: string;
+  readonly key: string;
+  readonly timer: string;
+  outcome: CommandOutcome;
+}
+
+export interface Applied {
+  outcome: CommandOutcome;
+  /** By key and id of the timer. */
+  readonly firings: Map<string, Firing>;
+}
+
+export interface Recorder {
+  readonly machine: StateMachine;
+  /** One item for each entry. */
+  apply(entries: readonly CommittedEntry[]): Promise<Applied[]>;
+  close(): Promise<void>;
+}
+
+export function recorderOf(definition: AnyDefinition, partitionId: PartitionId): Recorder {
+  let applied = new Map<LogIndex, Applied>();
+  let running: Applied | Firing | undefined;
+  const recording = (run: (...given: never[]) => unknown) =>
+    Object.assign((...given: never[]) => {
+      try {
+        const result = run(...given);
+        const context: unknown = given.at(-1);
+        if (running && context instanceof Context) running.outcome = effectsOf(context);
+        return result;
+      } catch (error) {
+        if (running)
+          running.outcome =
+            error instanceof Refused ? { refusal: error.code } : { error: messageOf(error) };
+        throw error;
+      }
+    }, run);
+  const { commands, apply } = definition;
+  const named = Object.entries(commands ?? {}).map(([name, run]) => [name, recording(run)]);
+  const machine = defineMachine({
+    ...definition,
+    ...(commands && { commands: Object.fromEntries(named) }),
+    ...(apply && { apply: recording(apply) }),
+  } as never)(partitionId);
+  const instance = must(instanceOf(machine), 'the machine is typed');
+  instance.partitionId = partitionId;
+  instance.hasher = undefined;
+  instance.watch = {
+    batch: (_, run) => run(),
+    enter({ index }, command = '', timer) {
+      const own = applied.get(index);
+      running = own;
+      if (timer === undefined) return;
+      running = { command, key: timer.key, timer: timer.id, outcome: {} };
+      own?.firings.set(JSON.stringify([timer.key, timer.id]), running);
+    },
+    enterSwitch() {},
+    leave() {
+      running = undefined;
+    },
+  };
+  return {
+    machine,
+    async apply(entries) {
+      applied = new Map(entries.map(({ index }) => [index, { outcome: {}, firings: new Map() }]));
+      const results = (await machine.apply(entries)) ?? [];
+      return [...applied.values()].map(({ outcome, firings }, at) => ({
+        outcome: withResult(outcome, results[at]),
+        firings,
+      }));
+    },
+    close: async () => instance.store?.close(),
+  };
+}
+
+function effectsOf(context: Context): CommandOutcome {
+  const events: NonNullable<CommandOutcome['events']>[number][] = [];
+  const timers: NonNullable<CommandOutcome['timers']>[number][] = [];
+  for (const effect of Context.effectsOf(context) ?? []) {
+    if (effect.kind === 'emit') events.push({ name: effect.name, data: decodeValue(effect.data) });
+    else if (effect.kind === 'cancelTimer') timers.push({ id: effect.id });
+    else {
+      const { id, dueMs, command, input } = effect.timer;
+      timers.push({ id, dueMs, command, input: decodeValue(input) });
+    }
+  }
+  return { ...(events.length > 0 && { events }), ...(timers.length > 0 && { timers }) };
+}
+
+function withResult(effects: CommandOutcome, result: unknown): CommandOutcome {
+  if (!(result instanceof Failure)) return result === undefined ? effects : { result, ...effects };
+  const { refusal } = result.error.details;
+  if (typeof refusal !== 'string') return { error: result.error.message };
+  const details = result.toError(false).cause;
+  return details === undefined ? { refusal } : { refusal, details };
+}

@@ -1,0 +1,349 @@
+// Tries a deployment on a backup. The deployed code replays each partition; the new code gets a
+// copy of its state, migrates it, and runs the same commands at the same times, with the same
+// random numbers. At the end, the migration runs once more, on the newest state.
+
+import { createReadStream } from 'node:fs';
+import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { must } from '../../base/assert.ts';
+import { encode } from '../../base/codec.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
+import { machineField } from '../../cluster/partition-map.ts';
+import { originalEntry } from '../../node/shared/formats/gaps.ts';
+import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
+import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
+import { keptAlive, openSource } from '../../offline/backup/opening.ts';
+import { checkedContents, type SourceCopy } from '../../offline/backup/source.ts';
+import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
+import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
+import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
+import type { Entry } from '../../raft/types.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { parsed } from '../../typed/commands/schema.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { commandOf, isConsumerStep, keyOf, sameSince } from '../../typed/service/calls.ts';
+import {
+  type Call,
+  callType,
+  decodeCall,
+  encodeCall,
+  inputAt,
+} from '../../typed/service/formats.ts';
+import { type Versions, versionsOf } from '../../typed/service/versions.ts';
+import { type Applied, type CommandOutcome, type Recorder, recorderOf } from './recorded-outcomes.ts';
+
+/** The argument of `checkDeployment` for a replay. */
+export interface BackupCheck {
+  /** The machine that runs today, and the one to deploy. Both are results of `defineMachine`. */
+  readonly from: { readonly definition: object };
+  readonly to: { readonly definition: object };
+  /** Where the backup is, or options as for `restoreBackup`. It is only read. */
+  readonly backup:
+    | string
+    | (BackupAccess & { readonly from: BackupLocation; readonly at?: Date | string });
+  /** The name of the machine in the option `machines`, if the backup has several. */
+  readonly machine?: string;
+}
+
+export interface ReplayReport {
+  /** From the first command that was replayed to the cut. Some partitions may begin later. */
+  readonly since: Date;
+  readonly until: Date;
+  /** The commands and the timers that were compared. */
+  readonly commandCount: number;
+  readonly differenceCount: number;
+  /** The first 100. A later one may follow from an earlier one in its partition. */
+  readonly differences: readonly ReplayDifference[];
+}
+
+export interface ReplayDifference {
+  readonly time: Date;
+  readonly partitionId: number;
+  readonly index: number;
+  /** Its name, or `apply`. */
+  readonly command: string;
+  readonly key: string;
+  /** The input of a call, or else the id of the timer that has fired. */
+  readonly input?: unknown;
+  readonly timer?: string;
+  /** Undefined where a timer has not fired. */
+  readonly from: CommandOutcome | undefined;
+  readonly to: CommandOutcome | undefined;
+}
+
+const listedMax = 100;
+
+interface Replay {
+  readonly from: Versions;
+  readonly to: Versions;
+  /** Holds one state at a time, which may not fit into memory. */
+  readonly file: string;
+  commandCount: number;
+  differenceCount: number;
+  readonly differences: ReplayDifference[];
+  sinceMs: number;
+}
+
+interface Partition {
+  readonly copy: SourceCopy;
+  readonly old: Recorder;
+  /** From the moment at which `old` has its newest version. */
+  next: Recorder | undefined;
+}
+
+type Place = Omit<CommittedEntry, 'type' | 'data'>;
+
+/** As `checkDeployment`. */
+export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
+  return keptAlive(async () => {
+    const from = versionsOf(check.from.definition as AnyDefinition);
+    const to = versionsOf(check.to.definition as AnyDefinition);
+    if (from.newest.number < to.oldest.number || from.newest.number > to.newest.number)
+      throw invalidOption('to', `lacks version ${from.newest.number}; give it that as previous`);
+    const { backup } = check;
+    const { source, timeMs } = await openSource(
+      typeof backup === 'string' ? { from: backup } : backup,
+    );
+    const nameOf = ({ partitionId }: SourceCopy): string =>
+      machineField(source.map, partitionId).machine ?? 'stateMachine';
+    const names = [...new Set(source.copies.slice(1).map(nameOf))];
+    const name = check.machine ?? (names.length === 1 ? names[0] : undefined);
+    if (name === undefined || !names.includes(name))
+      throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
+    const directory = await mkdtemp(join(tmpdir(), 'kommander-replay-'));
+    const tally = { commandCount: 0, differenceCount: 0, differences: [], sinceMs: timeMs };
+    const replay: Replay = { from, to, file: join(directory, 'state'), ...tally };
+    const partitions = new Map<SourceCopy, Partition>();
+    try {
+      for await (const content of checkedContents(source)) {
+        const { copy } = content;
+        if ('entries' in content) {
+          const partition = partitions.get(copy);
+          if (partition) await play(replay, partition, commandsIn(copy, content.entries));
+        } else if (nameOf(copy) === name) {
+          const old = recorderOf(from.newest.definition, copy.partitionId);
+          partitions.set(copy, { copy, old, next: undefined });
+          if (content.pieces) await restoreBase(replay, { copy, old }, content.pieces);
+        } else for await (const _ of content.pieces ?? []);
+      }
+      for (const partition of partitions.values()) {
+        const { partitionId, index, baseTerm: term } = partition.copy;
+        const { timestamp } = source;
+        await migrate(replay, partition, { partitionId, index, term, timestamp, restored: true });
+        await partition.next?.close();
+        partition.next = undefined;
+      }
+    } finally {
+      await Promise.allSettled(
+        [...partitions.values()].flatMap(({ old, next }) => [old.close(), next?.close()]),
+      );
+      await rm(directory, { recursive: true, force: true });
+    }
+    const { commandCount, differenceCount, differences, sinceMs } = replay;
+    const times = { since: new Date(sinceMs), until: new Date(timeMs) };
+    return { ...times, commandCount, differenceCount, differences };
+  });
+}
+
+/** What a node would give to the machine. */
+function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
+  const { partitionId, gaps, state } = copy;
+  return entries
+    .map((entry) => originalEntry(gaps, entry))
+    .flatMap((entry) => {
+      if (!hasPayload(entry) || payloadType(entry) !== serviceStepType)
+        return applicationEntries(entry);
+      const { index, term } = entry;
+      return { ...decodePayload(entry), index, term, timestamp: payloadTimestamp(entry) };
+    })
+    .filter(({ index }) => index > (state?.machineIndex ?? 0))
+    .map((entry) => ({ ...entry, partitionId, restored: true }));
+}
+
+async function restoreBase(
+  { file }: Replay,
+  { copy, old }: Pick<Partition, 'copy' | 'old'>,
+  pieces: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  await writeFile(file, pieces);
+  let start = 0;
+  for (const { name, byteLength } of copy.state?.parts ?? []) {
+    if (name === machinePart)
+      await step(`at reading the state of partition ${copy.partitionId} with from`, () =>
+        restoreFrom(file, { start, byteLength }, old.machine),
+      );
+    start += byteLength;
+  }
+}
+
+async function restoreFrom(
+  file: string,
+  { start, byteLength }: { readonly start: number; readonly byteLength: number },
+  machine: StateMachine,
+): Promise<void> {
+  await machine.restore?.({
+    byteLength,
+    async *[Symbol.asyncIterator]() {
+      if (byteLength > 0) yield* createReadStream(file, { start, end: start + byteLength - 1 });
+    },
+    bytes: async () => (await readFile(file)).subarray(start, start + byteLength),
+  });
+}
+
+async function play(
+  replay: Replay,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Promise<void> {
+  const { old, copy } = partition;
+  const applyOld = (some: readonly CommittedEntry[]): Promise<Applied[]> =>
+    step(`at the replay of partition ${copy.partitionId} with from`, () => old.apply(some));
+  let rest = entries;
+  // What ran before the deployed version did is not compared.
+  for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
+    const call = callIn(first);
+    if (call !== undefined && (await versionOf(old)) === 0)
+      await applyOld([stepAt(first, { kind: 'begin', version: call.lastVersion })]);
+    if ((await versionOf(old)) === replay.from.newest.number) {
+      await migrate(replay, partition, first);
+      replay.sinceMs = Math.min(replay.sinceMs, timestampWallMs(first.timestamp));
+    } else {
+      const count = rest.findIndex(({ type }) => type === serviceStepType) + 1 || rest.length;
+      await applyOld(rest.slice(0, count));
+      rest = rest.slice(count);
+    }
+  }
+  const { next } = partition;
+  if (next === undefined || rest.length === 0) return;
+  const before = await applyOld(rest);
+  const sent: (CommittedEntry | Applied)[] = [];
+  for (const entry of rest) sent.push(await translated(replay, entry));
+  const after = await step(`at the replay of partition ${copy.partitionId} with to`, () =>
+    next.apply(sent.filter((each) => 'index' in each)),
+  );
+  after.reverse();
+  for (const [at, entry] of rest.entries()) {
+    const own = must(sent[at], 'each entry is translated');
+    const outcomes = [before[at], 'index' in own ? after.pop() : own] as [Applied, Applied];
+    compare(replay, entry, outcomes);
+  }
+}
+
+/** Gives the new code the present state of the old, and switches it to the new version. */
+async function migrate(replay: Replay, partition: Partition, place: Place): Promise<void> {
+  const { file, to } = replay;
+  const { old } = partition;
+  if ((await versionOf(old)) === 0) return;
+  await partition.next?.close();
+  const next = recorderOf(to.newest.definition, place.partitionId);
+  partition.next = next;
+  const time = new Date(timestampWallMs(place.timestamp)).toISOString();
+  await step(
+    `at the migration of partition ${place.partitionId}, as it was at ${time}`,
+    async () => {
+      await writeFile(file, (await old.machine.snapshot?.()) as SnapshotBytes);
+      await restoreFrom(file, { start: 0, byteLength: (await stat(file)).size }, next.machine);
+      const { number: version } = to.newest;
+      if (version === (await versionOf(next))) return;
+      await next.machine.tryVersion?.(version);
+      await next.apply([stepAt(place, { kind: 'switch', version })]);
+    },
+  );
+}
+
+/** The entry that the same call would make after the switch, or else why it would make none. */
+async function translated(
+  { from, to }: Replay,
+  entry: CommittedEntry,
+): Promise<CommittedEntry | Applied> {
+  const call = callIn(entry);
+  if (call === undefined) return entry;
+  if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
+  const { number, commands } = to.newest;
+  const { name } = call;
+  let { key } = call;
+  let input = inputAt(call, from.newest.number);
+  try {
+    const operation = commands.get(name);
+    if (operation === undefined && name !== '') throw new Error(`version ${number} lacks it`);
+    if (operation !== undefined) {
+      // The log has what the old schema has returned, which that schema may not take again.
+      if (sameSince(to, 'commands', name) > from.newest.number)
+        input = (await parsed(operation.options?.input, input)).value;
+      key = keyOf(operation, input);
+    }
+    const versions = { firstVersion: number, lastVersion: number };
+    return { ...entry, data: encodeCall({ name, key, ...versions, inputs: [input] }) };
+  } catch (error) {
+    return { outcome: { error: `the call is not valid: ${messageOf(error)}` }, firings: new Map() };
+  }
+}
+
+function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applied, Applied]): void {
+  const { partitionId, index, timestamp } = entry;
+  const note = (
+    outcomes: Pick<ReplayDifference, 'from' | 'to'>,
+    what: () => Pick<ReplayDifference, 'command' | 'key' | 'input' | 'timer'>,
+  ): void => {
+    replay.commandCount += 1;
+    if (isDeepStrictEqual(outcomes.from, outcomes.to) || ++replay.differenceCount > listedMax)
+      return;
+    const time = new Date(timestampWallMs(timestamp));
+    replay.differences.push({ time, partitionId, index, ...what(), ...outcomes });
+  };
+  for (const [id, { command, key, timer }] of new Map([...after.firings, ...before.firings])) {
+    const [from, to] = [before, after].map(({ firings }) => firings.get(id)?.outcome);
+    note({ from, to }, () => ({ command, key, timer }));
+  }
+  if (entry.type === serviceStepType || isConsumerStep(entry)) return;
+  const call = callIn(entry);
+  if (call !== undefined && !isMeant(call, replay.from)) return;
+  note({ from: before.outcome, to: after.outcome }, () =>
+    call?.name
+      ? { command: call.name, key: call.key, input: inputAt(call, replay.from.newest.number) }
+      : { command: 'apply', key: '', input: commandOrBytes(replay.from, entry) },
+  );
+}
+
+function commandOrBytes(versions: Versions, entry: CommittedEntry): unknown {
+  try {
+    return commandOf(versions, entry);
+  } catch {
+    // Any program may have written the entry.
+    return new Uint8Array(entry.data);
+  }
+}
+
+/** The call of the application in an entry. The machine itself answers one that is malformed. */
+function callIn(entry: CommittedEntry): Call | undefined {
+  try {
+    return entry.type === callType && !isConsumerStep(entry) ? decodeCall(entry.data) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Otherwise the deployed version has refused the call with MACHINE_VERSION. */
+function isMeant({ firstVersion, lastVersion }: Call, { newest }: Versions): boolean {
+  return firstVersion <= newest.number && newest.number <= lastVersion;
+}
+
+function stepAt(place: Place, serviceStep: ServiceStep): CommittedEntry {
+  return { ...place, type: serviceStepType, data: encode(serviceStepCodec, serviceStep) };
+}
+
+async function versionOf({ machine }: Recorder): Promise<number> {
+  return must(await machine.agenda?.(), 'a typed machine has an agenda').version;
+}
+
+async function step<Result>(where: string, work: () => Promise<Result>): Promise<Result> {
+  try {
+    return await work();
+  } catch (cause) {
+    throw new Error(`the check has failed ${where}: ${messageOf(cause)}`, { cause });
+  }
+}
