@@ -63,7 +63,7 @@ const counter = defineMachine(counting(1));
 describe('a deployment on a continuous backup (slow)', () => {
   const store = memoryStore();
   const backup = { from: store, key: '0f'.repeat(32) };
-  const check = (to: typeof shows | ReturnType<typeof next>) =>
+  const check = (to: { readonly definition: object }) =>
     checkDeployment({ from: shows, to, backup, machine: 'shows' });
 
   before(async () => {

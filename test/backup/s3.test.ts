@@ -49,7 +49,7 @@ async function scripted(t: TestContext, access: BackupAccess = {}) {
     store: s3Store(opening, { ...keys, AWS_ENDPOINT_URL: server.endpoint }),
     requests,
     endpoint: server.endpoint,
-    play(...answers: typeof script): void {
+    play: (...answers: typeof script): void => {
       script.splice(0, script.length, ...answers);
       requests.length = 0;
     },

@@ -47,14 +47,18 @@ function startMember(options: object, steps: Acknowledged[]): Member {
     async ask(request) {
       if (request !== undefined) child.send(request);
       const ended = exited.then(() => assert.fail('a node has ended'));
-      const [status] = await Promise.race([once(child, 'status'), ended]);
-      return status as BackupStatus;
+      return (await Promise.race([once(child, 'status'), ended]))[0] as BackupStatus;
     },
-    kill: () => Promise.all([child.kill('SIGKILL'), exited]),
+    kill() {
+      child.kill('SIGKILL');
+      return exited;
+    },
   };
 }
 
-test(`every restore has the exact sum, and all that was acknowledged 5 s before; seed ${testSeed}`, { timeout: 600_000 }, async (t) => {
+test(`every restore has the exact sum, and all that was acknowledged 5 s before; seed ${testSeed}`, {
+  timeout: 600_000,
+}, async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'kommander-'));
   const running = new Map<string, Member>();
   const killAll = () => Promise.all([...running.values()].map((member) => member.kill()));

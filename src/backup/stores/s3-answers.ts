@@ -103,7 +103,7 @@ function textsOf(xml: string, name: string): string[] {
   return Array.from(xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g')), ([, text = '']) =>
     text.replace(
       /&(?:(amp|lt|gt|quot|apos)|#(\d{1,7}|x[\da-fA-F]{1,6}));/g,
-      (all, word, digits) => {
+      (all, word: string, digits: string) => {
         const point = Number(`0${digits}`);
         return entities[word] ?? (point <= 0x10_ffff ? String.fromCodePoint(point) : all);
       },

@@ -68,7 +68,9 @@ export function recorderOf(definition: AnyDefinition, partitionId: PartitionId):
       }
     }, run);
   const { commands, apply } = definition;
-  const named = Object.entries(commands ?? {}).map(([name, run]) => [name, recording(run)]);
+  const named = Object.entries(commands ?? {}).map(
+    ([name, run]) => [name, recording(run)] as const,
+  );
   const machine = defineMachine({
     ...definition,
     ...(commands && { commands: Object.fromEntries(named) }),

@@ -34,7 +34,12 @@ import {
   inputAt,
 } from '../../typed/service/formats.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
-import { type Applied, type CommandOutcome, type Recorder, recorderOf } from './recorded-outcomes.ts';
+import {
+  type Applied,
+  type CommandOutcome,
+  type Recorder,
+  recorderOf,
+} from './recorded-outcomes.ts';
 
 /** The argument of `checkDeployment` for a replay. */
 export interface BackupCheck {
@@ -139,7 +144,9 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
       }
     } finally {
       await Promise.allSettled(
-        [...partitions.values()].flatMap(({ old, next }) => [old.close(), next?.close()]),
+        [...partitions.values()]
+          .flatMap(({ old, next }) => (next ? [old, next] : [old]))
+          .map((each) => each.close()),
       );
       await rm(directory, { recursive: true, force: true });
     }
