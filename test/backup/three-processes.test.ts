@@ -21,6 +21,7 @@ import { until } from '../support/until.ts';
 import { type Account, type Acknowledged, firstBalance, wallet } from '../support/wallet.ts';
 
 const lagMsMax = 5_000;
+const restoreCount = sized(10, 20);
 const stageMs = sized(1_500, 6_000);
 const place = { region: s3.s3Region, key: '0f'.repeat(32) };
 const bucket = `s3://${s3.s3Bucket}/wallet`;
@@ -104,10 +105,11 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
   await start(shipper);
   tell('split');
   await ask(other, 'split');
-  await sleep(stageMs);
+  await awaitCut(other);
   tell('the store is away');
   isAway = true;
   await sleep(stageMs);
+  const beforeMergeMs = Date.now();
   tell('merge');
   await ask(other, 'merge');
   await sleep(lagMsMax);
@@ -121,12 +123,14 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
   await killAll();
   for (const nodeId of running.keys()) await rm(join(directory, nodeId), { recursive: true });
 
-  // One time in each twentieth of the run, and the moment of the loss.
-  const partMs = (lastMs - firstMs) / 20;
-  const times = Array.from({ length: 20 }, (_, at) => firstMs + (at + random.unit()) * partMs);
-  const partitionCounts: number[] = [];
+  // One time in each part of the run, one within the outage, and the moment of the loss.
+  const partMs = (lastMs - firstMs) / restoreCount;
+  const times = Array.from(
+    { length: restoreCount },
+    (_, at) => firstMs + (at + random.unit()) * partMs,
+  );
   try {
-    for (const atMs of [...times.map(Math.ceil), lastMs]) {
+    for (const atMs of [...times.map(Math.ceil), beforeMergeMs, lastMs]) {
       tell(`restoring to ${new Date(atMs).toISOString()}`);
       const path = join(directory, `restored-${atMs}`);
       const single = { nodeId: 'x', members: { x: `127.0.0.1:${ports[0]}` } };
@@ -134,12 +138,12 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
         ...{ from: bucket, endpoint: store.endpoint, credentials: () => s3.s3Keys, ...place },
         ...{ at: new Date(atMs), wal: segmentWal({ path }), ...single },
       });
-      if (partitions !== partitionCounts.at(-1)) partitionCounts.push(partitions);
+      if (atMs === beforeMergeMs || atMs === lastMs)
+        assert.equal(partitions, atMs === lastMs ? 3 : 4);
       const options = { ...single, data: path, partitions, logger() {} };
       await using node = await openNode({ ...options, machines: { wallet } });
       checkRestored(new Map(await node.service(wallet).all()), steps, atMs);
     }
-    assert.deepEqual(partitionCounts.slice(-2), [4, 3]);
   } catch (error) {
     t.diagnostic(story.join('\n'));
     throw error;
