@@ -92,7 +92,7 @@ async function call(
 }
 
 /** @throws INVALID_ARGUMENT */
-export function packInput(given: unknown): string {
+function packInput(given: unknown): string {
   try {
     return packValue(given);
   } catch (cause) {
