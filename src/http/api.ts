@@ -34,6 +34,8 @@ export interface HttpApiOptions<Given = unknown> {
   /** Besides the operators' routes. */
   readonly groups: readonly RouteGroup<unknown, Given>[];
   readonly optionNames: OptionNames;
+  /** A sentence for those who ask for a route that other ports have. */
+  readonly routeAdvice?: string;
   readonly observer?: Observer;
   readonly limits?: Partial<HttpLimits>;
   /** Clients need one of these tokens. Absent: they need none. */

@@ -3,7 +3,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { assert } from '../base/assert.ts';
-import { KommanderError } from '../base/errors.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { type Answer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -31,6 +31,7 @@ export type MountedRoute = HttpRoute<unknown> & { readonly mount: { readonly sta
 interface MountOptions<Given> {
   readonly groups: readonly RouteGroup<unknown, Given>[];
   readonly start?: ServerStart;
+  readonly routeAdvice?: string;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -65,7 +66,9 @@ export class Mounts<Given> {
           this.sharedPathHeads.add(pathHeadOf(request.replace(/^\S+ /, '')));
       }
     }
-    this.router = openRouter(table, parameters);
+    const router = openRouter(table, parameters);
+    const { routeAdvice } = options;
+    this.router = routeAdvice === undefined ? router : advising(router, routeAdvice);
     // Every answer that lasts long listens.
     setMaxListeners(0, this.#closing.signal);
   }
@@ -115,6 +118,18 @@ export class Mounts<Given> {
     this.#closed ??= Promise.all(opened.map(async ({ group, state }) => group.close?.(state)));
     return this.#closed;
   }
+}
+
+function advising(router: Router<MountedRoute>, advice: string): Router<MountedRoute> {
+  return (method, path) => {
+    try {
+      return router(method, path);
+    } catch (error) {
+      if (!isKommanderError(error, 'ROUTE_NOT_FOUND') || !path.startsWith('/v1/')) throw error;
+      const { code, details } = error;
+      throw new KommanderError(`${error.message}. ${advice}`, { code, details });
+    }
+  };
 }
 
 function refusal(code: 'SERVER_STARTING' | 'SERVER_CLOSING', reason: string): KommanderError {

@@ -67,7 +67,7 @@ export async function openWithPort(
     insecure,
     optionNames,
     start,
-    groups: await groupsOf(options.machines),
+    ...(await routesOf(options.machines)),
     clock: options.clock,
     observer: guardedObserver(options.logger ?? (() => {})),
   });
@@ -82,9 +82,15 @@ export async function openWithPort(
 }
 
 /** The routes that machines bring. The node has not checked the machines yet. */
-export function groupsOf(machines: NodeOptions['machines']): Promise<RouteGroup[]> {
+export async function routesOf(
+  machines: NodeOptions['machines'],
+): Promise<{ readonly groups: RouteGroup[]; readonly routeAdvice: string }> {
   const given = new Set(Object.values(machines ?? {}) as (MachineWithRoutes | undefined)[]);
-  return Promise.all([...given].flatMap((machine) => machine?._routes?.() ?? []));
+  return {
+    groups: await Promise.all([...given].flatMap((machine) => machine?._routes?.() ?? [])),
+    routeAdvice:
+      'This node runs services: it has no key-value store, and locks and queues only with recipeMachine among its machines',
+  };
 }
 
 /** @throws INVALID_OPTION */

@@ -3,7 +3,7 @@
 
 import { type HttpApi, type HttpApiOptions, openHttpApi } from '../http/api.ts';
 import type { RouteGroup } from '../http/group.ts';
-import { groupsOf } from '../http/option.ts';
+import { routesOf } from '../http/option.ts';
 import type { MachineFactory } from '../index.ts';
 import { recipeGroup } from '../recipes/http/group.ts';
 import { keyRoutes } from './keys/routes/group.ts';
@@ -31,5 +31,5 @@ export async function openServicesApi(
   options: ServerApiOptions,
   machines: Readonly<Record<string, MachineFactory>>,
 ): Promise<HttpApi> {
-  return openHttpApi({ ...options, groups: await groupsOf(machines), optionNames: flagNames });
+  return openHttpApi({ ...options, ...(await routesOf(machines)), optionNames: flagNames });
 }

@@ -54,6 +54,7 @@ for (const worker of [false, true]) {
     assert.match(await printed('status'), /^node local is running/);
     assert.match(await printed('members'), /local/);
     await printed('verify');
+    await assert.rejects(createClient({ urls: [url], token }).get('key'), /no key-value store/);
     assert.equal(
       await createClient({ urls: [url], token })
         .sequence('tickets')

@@ -29,7 +29,7 @@ export function addCallCommands(program: Command): void {
   })
     .argument('<SERVICE>', 'its name in the option machines')
     .argument('[NAME]', 'the command or query; without it, the error lists them')
-    .argument('[INPUT]', 'JSON; what is none is taken as a text')
+    .argument('[INPUT]', `JSON, or else a text; write a text of digits as '"123"'`)
     .option('--idempotency-key <KEY>', 'a later call with this key gets the first result')
     .option('--timeout <SECONDS>', 'stop repeating the call after this time', '30');
   call.action(async (service: string, name?: string, input?: string) => {

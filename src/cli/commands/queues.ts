@@ -14,7 +14,7 @@ import { countIn, timeIn } from '../arguments.ts';
 import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
-import { endWithReader, jsonLine, print, show } from '../terminal/output.ts';
+import { endWithReader, jsonLine, note, print, show } from '../terminal/output.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 import { checkExact, standardInput } from './key-arguments.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
@@ -168,7 +168,10 @@ function addChanges(queue: Command): void {
     })
       .argument('<NAME>')
       .action(async (given: string, _: object, command: Command) => {
-        const changed = await (await queueOf(command, given))[name]();
+        const own = await queueOf(command, given);
+        const changed = await own[name]();
+        if (name === 'pause' && Object.values(await own.counts()).every((count) => count === 0))
+          note(command, 'warning: this queue has no jobs; if its name is misspelt, resume it');
         show(command, { changed }, () => (changed ? '' : `the queue ${unchanged}\n`));
       });
   }

@@ -49,7 +49,7 @@ export async function writeRows(
       changed.push(part);
       rest = later;
       // Somebody who interrupts the command must know how far it has come.
-      if (parts.length > 1) note(command, `changed ${rowsIn([part])}`);
+      if (parts.length > 1) note(command, `so far ${rowsIn(changed)}`);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       const isOutdated = error.code === 'COMMAND_REFUSED' || error.code === 'PARTITION_MOVED';

@@ -34,7 +34,8 @@ export function statementIn(sql: string): SqlStatement {
     if (odd === undefined) return first;
     throw new Error(`${JSON.stringify(odd.value)} has no value here; write the value itself`);
   } catch (error) {
-    throw refusal(reasonOf(error));
+    const advice = '$&; an operator may run SELECT, and with --write INSERT, UPDATE and DELETE';
+    throw refusal(reasonOf(error).replace(/this kind of statement/, advice));
   }
 }
 

@@ -1,7 +1,7 @@
 // The types of a service, which is a typed machine with commands by name, and what the compiler
 // infers from its definition.
 
-import type { AnswerOf, GivenOf, RefusalOf, ResultOf } from '../../base/operation-types.ts';
+import type { GivenOf, RefusalOf, ResultOf } from '../../base/operation-types.ts';
 import type { ProposalInput, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type {
@@ -12,7 +12,7 @@ import type {
 } from '../commands/operations.ts';
 import type { CommandEntry, JournalBounds, PublicCall, SharedDefinition } from '../definition.ts';
 
-export type { AnswerOf, GivenOf, RefusalOf, ResultOf };
+export type { GivenOf, RefusalOf, ResultOf };
 
 export type ServiceCommands<State, Events> = Readonly<
   Record<string, (state: State, input: never, context: CommandContext<Events>) => unknown>

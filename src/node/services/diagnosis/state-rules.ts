@@ -150,7 +150,7 @@ function bugFindings({ reports }: Facts): Finding[] {
       summary: `apply has met a bug in ${partitionsText(ids)}; what it changed in memory until then stays`,
       evidence: few(lines),
       nextStep:
-        'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, throw another class of error. `kommander verify` shows whether the replicas are still equal.',
+        'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, call `context.refuse`; in a machine with apply, throw another class of error. `kommander verify` shows whether the replicas are still equal.',
     },
   ];
 }
