@@ -35,9 +35,9 @@ export interface WantedBase {
 
 export interface HeldBase extends Position {
   readonly content: BaseContent;
-  pieces(): AsyncIterable<{ readonly bytes: Uint8Array }>;
+  readonly pieces: () => AsyncIterable<{ readonly bytes: Uint8Array }>;
   /** Must be called exactly once. */
-  free(): void;
+  readonly free: () => void;
 }
 
 export interface Origin {

@@ -15,6 +15,7 @@ import { type Counters, counterCluster, counters, keys } from '../support/counte
 import { withoutSkips } from '../support/earlier-version.ts';
 import { type Hazard, type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import {
+  codeOf,
   type NodeCluster,
   type NodeClusterOptions,
   nodeCluster,
@@ -113,7 +114,7 @@ test('a backup follows a lost leader, a split, a merge and an outage of its stor
     () => {},
     () => Object.assign(store, { isAway: false }),
   ]) {
-    await event();
+    await Promise.resolve<unknown>(event());
     await cluster.run(1_500);
     await cluster.countAll('a');
     await cluster.run(2_500);
@@ -325,7 +326,7 @@ test('a shipper without the option, an earlier release and a store that hangs ar
   await cluster.run(2_000);
   assert.match(backupOf(cluster)?.failure ?? '', /has not answered within 500 ms/);
   const [event] = cluster.seat('b').observed.filter(({ name }) => name === 'backup-waits');
-  assert.equal(Object(event?.fields.error).code, 'BACKUP_STORE_FAILED');
+  assert.equal(codeOf(event?.fields.error), 'BACKUP_STORE_FAILED');
   await cluster.restart('c', { transport: withoutSkips(cluster.network.transport()) });
   await cluster.restart('a', settingsFor(memoryStore()));
   await cluster.makeLeader('a', 0);

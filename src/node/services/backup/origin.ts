@@ -64,5 +64,13 @@ async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {
   const copy = await holdOn(work, nodeId, wanted);
   const { index, term, timestamp, ...content } = copy.facts;
   const gaps = gapsOf(services.cluster.genesis.gaps, partitionId);
-  return { index, term, timestamp, gaps, content, pieces: () => copy.pieces(0), free: copy.free };
+  return {
+    index,
+    term,
+    timestamp,
+    gaps,
+    content,
+    pieces: () => copy.pieces(0),
+    free: () => copy.free(),
+  };
 }
