@@ -101,8 +101,8 @@ test('a location or a setting that cannot work is refused at once, and not shown
     );
   const open = (location: string, access = {}) =>
     openStore({ location, option: 'to', access, clock });
-  await assert.rejects(open('gs://hush'), refused(/begins with "gs:"/));
-  await assert.rejects(open('s3:/hush'), refused(/begins with "s3:"/));
+  await assert.rejects(open('gs://hush'), refused(/unknown scheme "gs"/));
+  await assert.rejects(open('s3:/hush'), refused(/lacks a slash/));
   await assert.rejects(open('bucket/a', { region: 'x' }), refused(/region has no use/));
   for (const name of ['key', 'endpoint', 'credentials'])
     assert.throws(() => settingsOf(accessOptionTable, { [name]: 'hush' }), refused(/expected/));

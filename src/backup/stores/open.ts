@@ -37,10 +37,11 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
     const { s3Store } = await import('./s3.ts');
     return { store: s3Store({ ...opening, location }, process.env), title: location };
   }
+  if (scheme === 's3') throw invalidOption(option, 'lacks a slash; write s3://bucket/path');
   if (scheme !== undefined)
     throw invalidOption(
       option,
-      `begins with "${scheme}:"; give the path of a directory, or s3://bucket/path with the URL of any other store than Amazon's in AWS_ENDPOINT_URL`,
+      `has the unknown scheme "${scheme}"; give the path of a directory, or s3://bucket/path with the URL of any other store than Amazon's in AWS_ENDPOINT_URL`,
     );
   for (const name of ['endpoint', 'region', 'credentials'] as const)
     if (access[name] !== undefined)
