@@ -217,7 +217,9 @@ async function runRestore(
   const { timeOf, understoodText } = await import('../../offline/index.ts');
   const nowMs = systemClock.wallMs();
   const atMs = at === undefined ? undefined : timeOf(at, nowMs);
-  const understood = atMs === undefined ? '' : `--at is ${understoodText(atMs, nowMs)}\n`;
+  // A time as `backup list` prints it needs no explanation.
+  const isPlain = atMs === undefined || new Date(atMs).toISOString() === at;
+  const understood = isPlain ? '' : `--at is ${understoodText(atMs, nowMs)}\n`;
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../server/serve/serve.ts');
   const { name, wal } = await openWal(options, () => {});
