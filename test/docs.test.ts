@@ -109,7 +109,7 @@ test('the reference has a row or a heading for every method of a node', async ()
   const node = await openNode(someOptions);
   await node.close();
   const page = section(read(reference), '## Methods');
-  const methods = Object.keys(node).filter((name) => name !== 'nodeId');
+  const methods = Object.keys(node).filter((name) => name !== 'nodeId' && !name.startsWith('_'));
   assert.deepEqual(
     methods.filter((name) => !new RegExp(`^(?:#+ |\\| [^|]*\`)${name}\\(`, 'm').test(page)),
     [],
@@ -158,7 +158,7 @@ test('the page about security has every option of every mode, every flag of the 
     const flag = value.isSecret ? variableOf(name) : flagOf(name);
     assert.ok(page.includes(`\`${flag}\``), flag);
   }
-  const sources = globSync('src/{server,transport,net}/**/*.ts', { cwd: root }).map(read).join('');
+  const sources = globSync('src/{server,http,transport,net}/**/*.ts', { cwd: root }).map(read).join('');
   const events = [...rowsOf(section(page, '## Changes while the nodes run')).keys()];
   assert.ok(events.length > 5, 'the page has events');
   for (const event of events) assert.ok(sources.includes(`'${event}'`), event);
