@@ -16,6 +16,7 @@ import { lackedVersion } from '../machine-failed.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { endSnapshotReceive } from '../snapshots/receiving.ts';
+import { dropHolds } from '../snapshots/retention.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { adoptSnapshot, forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
 import { isApplierBusy } from '../state/apply.ts';
@@ -67,6 +68,7 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
   leaveGroup(raft);
   partition.ranging.applied = emptiedRange;
   forgetLatest(partition);
+  dropHolds(partition);
   // The state machine is emptied when this base is durable.
   const base = { index, term, confState: emptyConfState, data: emptiedData };
   enqueueBase(replicas, partition, { base, compactThroughIndex: index });

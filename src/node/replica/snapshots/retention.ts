@@ -272,6 +272,11 @@ function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undef
   return slowest === undefined ? undefined : replicas.peers.nodeIds.get(slowest[0]);
 }
 
+/** Ends the holds of a log that is given up. */
+export function dropHolds({ retention }: Partition): void {
+  for (const hold of retention.holds) retention.holds.delete(hold);
+}
+
 export function holdsOf({ retention }: Partition): Hold[] {
   return [...retention.holds].map(({ owner, fromIndex }) => ({ owner, fromIndex }));
 }
