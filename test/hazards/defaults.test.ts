@@ -122,7 +122,7 @@ test('every option of the gRPC transport is read by it', () => {
 
 test('every option of the server is read by it', () => {
   const names = Object.keys(serveOptionTable);
-  const source = sourcesOf('src/server/{serve/*,options/*,cli/commands/serve}.ts', [
+  const source = sourcesOf('src/{server/{serve/*,options/*,keys/opening},cli/commands/serve}.ts', [
     'options/serve.ts',
   ]);
   // These go to the node under their own names, and another test shows that it reads them.

@@ -21,6 +21,8 @@ import { Watches } from '../../src/server/keys/watch/watches.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 
 export interface FakeService extends Attached, KeyStore {
+  /** Tells the listeners that the map has changed. */
+  changeMap(): void;
   /** What the node was asked, in order. */
   readonly calls: FakeCall[];
   /** Makes every call fail until `heal`. */
@@ -136,6 +138,7 @@ export function fakeService(partitionCount = 2): FakeService {
     };
   }
 
+  const mapListeners: (() => void)[] = [];
   const node: KommanderNode = {
     nodeId: 'a',
     replicate: replicate as KommanderNode['replicate'],
@@ -283,7 +286,9 @@ export function fakeService(partitionCount = 2): FakeService {
       lagging: service.lagging,
       timerLatenessMsMax: 0,
     }),
-    on() {},
+    on(name, listener) {
+      if (name === 'partitionsChanged') mapListeners.push(listener as () => void);
+    },
     off() {},
     async close() {},
     async [Symbol.asyncDispose]() {},
@@ -291,6 +296,9 @@ export function fakeService(partitionCount = 2): FakeService {
 
   const service: FakeService = {
     node,
+    changeMap() {
+      for (const listener of mapListeners) listener();
+    },
     machines,
     watches: new Watches(node, systemClock, 1),
     namedMachines: {},

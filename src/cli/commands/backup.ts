@@ -47,7 +47,7 @@ const fromFlag = [
 export function addBackupCommands(program: Command): void {
   const backup = addClusterCommand(program, {
     name: 'backup',
-    summary: 'copy a running cluster to a new directory, or look at a backup',
+    summary: 'copy a running cluster, or look at a backup',
     description: 'Copy all partitions of a running cluster to a new directory.',
     examples: {
       'Copy the cluster of a profile': 'kommander backup --profile prod --out ./backups/monday',

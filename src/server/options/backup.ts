@@ -16,7 +16,7 @@ export const backupAccessTable = {
   },
   backupKey: { value: secret, help: 'instead of --backup-key-file: the key' },
   backupEndpoint: {
-    value: { ...file, placeholder: 'URL' },
+    value: { ...file, placeholder: 'ENDPOINT' },
     help: 'the server of an s3:// backup; keys and region come from the AWS_ variables',
     otherwise: 'AWS_ENDPOINT_URL, or Amazon S3',
   },
@@ -24,9 +24,9 @@ export const backupAccessTable = {
 
 /** @throws INVALID_OPTION */
 export function backupAccessOf(
-  given: OptionsOf<typeof backupAccessTable>,
+  options: OptionsOf<typeof backupAccessTable>,
 ): Pick<BackupOptions, 'key' | 'endpoint'> {
-  const { backupKeyFile: path, backupKey: key, backupEndpoint: endpoint } = given;
+  const { backupKeyFile: path, backupKey: key, backupEndpoint: endpoint } = options;
   if (path === undefined) return { key, endpoint };
   const bad = (problem: string): Error =>
     usageError(`--backup-key-file: ${problem}`, { option: 'backupKeyFile' });

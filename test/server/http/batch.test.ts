@@ -151,17 +151,15 @@ test('a slow operation holds back no other, and counts as a request until it end
 test('reads of a partition share one read, unless its range or its replica moves meanwhile', async (t) => {
   const { url, service } = await fakeServer(t);
   const { node, calls } = service;
-  const on = t.mock.method(node, 'on');
   await outcomesOf(
     url,
     ['k', 'l'].map((key) => ({ op: 'put', key, value: key })),
   );
-  const changeMap = on.mock.calls[0]?.arguments[1] as () => void;
   const route = node.route('k');
   t.mock.method(node, 'route', () => route);
   for (const [meanwhile, queryCount] of [
     [async () => {}, 0],
-    [async () => changeMap(), 2],
+    [async () => service.changeMap(), 2],
     [() => Promise.reject(fakeError('NO_REPLICA')), 2],
   ] as const) {
     route.read = (reader) => meanwhile().then(() => reader(route.partitionId));

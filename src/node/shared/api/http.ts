@@ -1,6 +1,5 @@
 // The public types of a node's HTTP port. The folder `src/http` implements them.
 
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { TlsFiles } from '../../../ports/tls-files.ts';
 
 /** The option `http` of `openNode`. */
@@ -30,8 +29,12 @@ export interface NodeHttp {
   /** Where the port listens, such as `http://127.0.0.1:7101`; undefined without `listen`. */
   readonly url: string | undefined;
   /**
-   * Answers a request that your own server has taken, and whose body it has not read. Resolves
-   * when the answer is sent, and never rejects.
+   * Answers a request that your own server has taken, and whose body it has not read: an
+   * `IncomingMessage` and a `ServerResponse` of `node:http`. Resolves when the answer is sent, and
+   * never rejects.
    */
-  readonly handler: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
+  readonly handler: (
+    request: { readonly httpVersion: string },
+    response: { readonly headersSent: boolean },
+  ) => Promise<void>;
 }
