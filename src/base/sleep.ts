@@ -1,4 +1,4 @@
-// The two waits on a clock as promises. Neither can be aborted; `ports/pauses.ts` has one that can.
+// Waits on a clock as promises. None can be aborted; `ports/pauses.ts` has one that can.
 
 /** Resolves after `delayMs`. */
 export function sleep(
@@ -11,4 +11,24 @@ export function sleep(
 /** Resolves after the input that is already waiting has been handled. */
 export function nextTurn(clock: { defer(callback: () => void): void }): Promise<void> {
   return new Promise((resolve) => clock.defer(resolve));
+}
+
+/** Like `nextTurn`, but only `countMax` callers go on in each turn, in the order of their calls. */
+export function pacedTurns(
+  clock: { defer(callback: () => void): void },
+  countMax: number,
+): () => Promise<void> {
+  let last = Promise.resolve();
+  let room = 0;
+  return () => {
+    if (room === 0) {
+      const turn: Promise<void> = last.then(async () => {
+        await nextTurn(clock);
+        if (last === turn) room = 0;
+      });
+      [last, room] = [turn, countMax];
+    }
+    room -= 1;
+    return last;
+  };
 }

@@ -95,10 +95,11 @@ export class StreamReaders {
     const follower = new Follower(this.#stream, wanted, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
     const release = this.#admit(follower, wanted);
-    for (const each of [signal, leaving]) each?.addEventListener('abort', abort);
+    const forget = signal && onAbort(signal, abort);
+    leaving.addEventListener('abort', abort);
     follower.onRelease = () => {
       release();
-      signal?.removeEventListener('abort', abort);
+      forget?.();
     };
     try {
       if (signal?.aborted) abort();
@@ -131,6 +132,22 @@ export class StreamReaders {
       if (this.#open.delete(follower)) this.#byteCount -= byteCount;
     };
   }
+}
+
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** A signal compares each new listener with all others, so its readers share one. */
+function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  const all = listeners.get(signal) ?? new Set();
+  listeners.set(signal, all.add(listener));
+  signal.addEventListener('abort', callListeners);
+  return () => {
+    if (all.delete(listener) && all.size === 0) signal.removeEventListener('abort', callListeners);
+  };
+}
+
+function callListeners(this: AbortSignal): void {
+  for (const listener of listeners.get(this) ?? []) listener();
 }
 
 /** One live query or subscription, with what it has got and its reader has not taken. */

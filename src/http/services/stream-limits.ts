@@ -11,6 +11,9 @@ export const portLimits = {
   'bytes for streams': 67_108_864,
 } as const;
 
+/** Sources that a port opens or ends in one turn of the event loop, which heartbeats need too. */
+export const sourcesPerTurnMax = 64;
+
 export type Good = keyof typeof portLimits;
 
 export class StreamBudget {

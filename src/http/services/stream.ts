@@ -19,12 +19,15 @@ const queuedCharsMax = 65_536;
 
 export interface StreamPort extends Served {
   readonly budget: StreamBudget;
+  /** Resolves when a source may be opened or ended. */
+  readonly pace: () => Promise<void>;
 }
 
 /** A live query or a subscription in a stream. */
 export interface Feeder {
   readonly id: number;
   readonly byteCount: number;
+  /** Fires some turns after the feeder has left its stream. */
   readonly ending: AbortController;
   /** Throws if the caller may no longer read what it sends. */
   check?: (caller: Caller) => void;
@@ -113,7 +116,11 @@ export class Stream {
     this.#feeders.delete(id);
     this.#port.budget.giveBack('live queries and subscriptions', this.#holder, 1);
     this.#port.budget.giveBack('bytes for streams', this.#holder, feeder.byteCount);
-    feeder.ending.abort(removed);
+    void this.#port.pace().then(() => feeder.ending.abort(removed));
+  }
+
+  has(feeder: Feeder): boolean {
+    return this.#feeders.get(feeder.id) === feeder;
   }
 
   /**
@@ -121,7 +128,7 @@ export class Stream {
    * @throws QUEUE_FULL
    */
   write(text: string, feeder?: Feeder): Promise<void> | undefined {
-    if (this.#reason !== undefined || feeder?.ending.signal.aborted) return undefined;
+    if (this.#reason !== undefined || (feeder && !this.has(feeder))) return undefined;
     this.#port.budget.take('bytes for streams', this.#holder, text.length);
     this.#queuedBytes += text.length;
     this.#queue += text;

@@ -6,6 +6,7 @@ import { errorFields } from '../../base/http-errors.ts';
 import type { Rule } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { pacedTurns } from '../../base/sleep.ts';
 import {
   type Notice,
   type Source,
@@ -34,7 +35,7 @@ import {
 import { inputIn, plainJson } from './plain.ts';
 import { answerText, givenIn, queryFailed } from './running.ts';
 import { type Feeder, Stream, type StreamPort } from './stream.ts';
-import { StreamBudget } from './stream-limits.ts';
+import { StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
 interface ServedStreams extends ServedServices, StreamPort {
   /** Those of `kommander/client`, by their ids. */
@@ -47,7 +48,12 @@ export const streamRoutes: RouteGroup<ServedStreams> = {
     'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },
   },
   parameters: { service: '[^/]+', operation: '[^/]+' },
-  open: (served) => ({ ...serveServices(served), budget: new StreamBudget(), streams: new Map() }),
+  open: (served) => ({
+    ...serveServices(served),
+    budget: new StreamBudget(),
+    pace: pacedTurns(served.clock, sourcesPerTurnMax),
+    streams: new Map(),
+  }),
 };
 
 /** Milliseconds for which a partition may be unavailable. Another node may reach it. */
@@ -124,7 +130,7 @@ interface Adding {
 
 /** Never rejects. All are counted at once, so that a later request can remove any of them. */
 async function addAll(adding: Adding, sources: readonly Source[]): Promise<void> {
-  const { stream } = adding;
+  const { state, stream } = adding;
   const added = sources.flatMap((source) => {
     const { id, service, name, input, key, after } = source;
     try {
@@ -138,11 +144,14 @@ async function addAll(adding: Adding, sources: readonly Source[]): Promise<void>
   const work = async (): Promise<void> => {
     for (const { source, feeder } of rest) {
       const fail = (error: unknown): void => {
-        if (feeder.ending.signal.aborted) return;
+        if (!stream.has(feeder)) return;
         stream.remove(feeder.id);
         tellError(stream, feeder.id, error);
       };
-      if (feeder.ending.signal.aborted) continue;
+      // Otherwise even the head of the answer would wait for all, and the client would take the
+      // node for silent and burden the next one too.
+      if (stream.has(feeder)) await state.pace();
+      if (!stream.has(feeder)) continue;
       const admit = source.kind === 'live' ? admitLive : admitSubscription;
       await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
     }

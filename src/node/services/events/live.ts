@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
-import { nextTurn } from '../../../base/sleep.ts';
+import { pacedTurns } from '../../../base/sleep.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
@@ -29,6 +29,8 @@ export const liveLimits = {
   readersMax: 100_000,
   /** Their reads that are under way. */
   readsMax: 256,
+  /** Those that begin in one turn of the event loop, for example after a failover. */
+  readsPerTurnMax: 64,
 } as const;
 
 /** A query with its checked input. */
@@ -105,11 +107,13 @@ class LiveQueries {
   readonly #shared = new Map<string, Shared>();
   /** The reads that wait for one of `readsMax` to end. */
   readonly #queue = new Set<() => void>();
+  readonly #nextTurn: () => Promise<void>;
   #readerCount = 0;
   #readingCount = 0;
 
   constructor(access: ServiceAccess) {
     this.#access = access;
+    this.#nextTurn = pacedTurns(access.owner.timing.clock, liveLimits.readsPerTurnMax);
   }
 
   open(
@@ -201,7 +205,7 @@ class LiveQueries {
     shared.isReading = true;
     while (isWanted(shared)) {
       // The command that has woken the query is still running, and others may follow in its batch.
-      await nextTurn(this.#access.owner.timing.clock);
+      await this.#nextTurn();
       try {
         await journals.patiently((limits) => this.#read(shared, limits));
         for (const reader of shared.waiting) offer(shared, reader);
