@@ -127,3 +127,11 @@ export function invalidArgument(name: string, message: string, cause?: unknown):
   const details = { argument: name };
   return new KommanderError(message, { code: 'INVALID_ARGUMENT', details, cause });
 }
+
+/** Begins the obstacles in a message of MACHINE_VERSION. Clients of any release look for it. */
+export const blockedSwitchText = 'It cannot switch yet';
+
+/** Whether a call needs a switch that will not come before the deployment has gone on. */
+export function isBlockedSwitch(error: unknown): boolean {
+  return isKommanderError(error, 'MACHINE_VERSION') && error.message.includes(blockedSwitchText);
+}

@@ -4,7 +4,12 @@
 // `mayHaveCommitted` if any attempt may have, not only the last one.
 
 import { must } from '../../base/assert.ts';
-import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import {
+  isBlockedSwitch,
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+} from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
 import type { CallOptions } from '../api.ts';
 import { aborted, isVerdict } from '../protocol/answers.ts';
@@ -232,6 +237,7 @@ function takeOutcome<Result>(
     call.final = outcome;
     return;
   }
+  const isOfService = call.request.leader !== undefined;
   const mayHaveWritten = call.isWrite && (outcome.mayHaveCommitted || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
@@ -239,12 +245,13 @@ function takeOutcome<Result>(
     if (attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0)) noteFailure(server);
     return;
   }
-  const isOfServer = isTransient(outcome) || isSilence(outcome);
+  const mayPass = isTransient(outcome) && !(isOfService && isBlockedSwitch(outcome));
+  const isOfServer = mayPass || isSilence(outcome);
   if (isOfServer) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
-  call.hasTransientError ||= isTransient(outcome);
+  call.hasTransientError ||= mayPass;
   // During a deployment, another node may have the service or command that this one lacks.
-  const isLacking = outcome.code === 'ROUTE_NOT_FOUND' && call.request.leader !== undefined;
+  const isLacking = outcome.code === 'ROUTE_NOT_FOUND' && isOfService;
   if (isLacking && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
     return;
   const mayAskOthers = isLacking && (call.round < lackingRoundsMax || call.open.length > 0);

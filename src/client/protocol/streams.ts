@@ -3,7 +3,7 @@
 // route changes the list, but only on the node that has the stream. Any node can open another with
 // the whole list, so a load balancer needs no sticky sessions.
 
-import type { KommanderError } from '../../base/errors.ts';
+import { isBlockedSwitch, type KommanderError } from '../../base/errors.ts';
 import { type HttpErrorBody, httpStatusOf } from '../../base/http-errors.ts';
 
 export const streamPath = '/v1/services/stream';
@@ -35,6 +35,7 @@ export interface Source {
 export interface StreamRequest {
   /** From the event `open`. */
   readonly stream?: string;
+  /** A node that lacks what the first one names opens no stream: ROUTE_NOT_FOUND. */
   readonly add: readonly Source[];
   readonly remove?: readonly number[];
 }
@@ -51,6 +52,6 @@ export interface Notice {
 }
 
 /** Whether time or another node can help. */
-export function mayPass({ code, retryable }: KommanderError): boolean {
-  return retryable || httpStatusOf[code] >= 503;
+export function mayPass(error: KommanderError): boolean {
+  return (error.retryable || httpStatusOf[error.code] >= 503) && !isBlockedSwitch(error);
 }

@@ -1,5 +1,6 @@
 // The one stream of a client, which outlives its connections. A change of its readers is sent to
 // the node that has it. If that or the node fails, another connection begins with all of them.
+// During a deployment, the readers whose names that node lacks share a further stream.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { checkedToken } from '../core/arguments.ts';
@@ -42,6 +43,8 @@ interface Connection {
   readonly added: Set<Reader>;
   removed: number[];
   isChanging: boolean;
+  /** What a node must have to open it. */
+  firstNames?: string;
   server?: Server;
   /** Its id on the node. */
   stream?: string;
@@ -52,6 +55,7 @@ export class ClientStream {
   readonly #caller: Caller;
   readonly #readers = new Set<Reader>();
   #connection: Connection | undefined;
+  #further: ClientStream | undefined;
   #isRunning = false;
   /** Fires when the last reader has gone. */
   #idle = new AbortController();
@@ -70,7 +74,7 @@ export class ClientStream {
 
   remove(reader: Reader): void {
     const connection = this.#connection;
-    if (!this.#readers.delete(reader)) return;
+    if (!this.#readers.delete(reader)) return this.#further?.remove(reader);
     const id = connection?.ids.get(reader);
     connection?.added.delete(reader);
     if (connection !== undefined && id !== undefined) {
@@ -100,11 +104,13 @@ export class ClientStream {
       const reason = !isReplaced && isKommanderError(error) ? error : undefined;
       // A stream that has lost its token is opened again, because a function may give a new one.
       const isFinal = reason === undefined || (!mayPass(reason) && connection.server === undefined);
+      const isLacking = reason?.code === 'ROUTE_NOT_FOUND';
       for (const reader of [...this.#readers]) {
+        if (isLacking && namesOf(reader) !== connection.firstNames) continue;
         if (isReplaced || !isFinal) reader.onGap(reason);
         else reader.onEnd(error as KommanderError);
       }
-      if (isReplaced) continue;
+      if (isReplaced || (isLacking && isFinal)) continue;
       if (connection.server !== undefined) noteFailure(connection.server);
       failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
       await pause(pauseMsOf(failedCount), this.#idle.signal);
@@ -116,13 +122,17 @@ export class ClientStream {
   async #follow(connection: Connection): Promise<never> {
     const caller = this.#caller;
     const { signal } = connection.ending;
-    if (this.#readers.size === 0) connection.ending.abort();
+    const [first] = this.#readers;
+    if (first === undefined) connection.ending.abort();
+    else connection.firstNames = namesOf(first);
     const request = {
       method: 'POST',
       path: () => streamPath,
       headers: () => headers,
       body: JSON.stringify({ add: sourcesOf(connection, this.#readers) } satisfies StreamRequest),
       take: streamIn,
+      // As for a call of a service, a node that lacks a name is not the last one asked.
+      leader: () => undefined,
     } as const;
     signal.throwIfAborted();
     // Only `fetch` gives a stream.
@@ -138,11 +148,17 @@ export class ClientStream {
       if (event.event === 'open') {
         connection.stream = event.data ?? '';
         void this.#change();
-      } else if (event.event === undefined) takeNotice(connection, event);
+      } else if (event.event === undefined) takeNotice(connection, event, this.#passOn);
     }
     const message = `the stream from ${server.url} has ended or fallen silent: check the node, and that any proxy passes streams on`;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
   }
+
+  readonly #passOn = (reader: Reader): void => {
+    this.remove(reader);
+    this.#further ??= new ClientStream(this.#caller);
+    this.#further.add(reader);
+  };
 
   /** Never rejects. */
   async #change(): Promise<void> {
@@ -192,6 +208,11 @@ function newConnection(): Connection {
   };
 }
 
+function namesOf(reader: Reader): string {
+  const { kind, service, name } = reader.source();
+  return JSON.stringify([kind, service, name]);
+}
+
 function sourcesOf(connection: Connection, readers: Iterable<Reader>): Source[] {
   return Array.from(readers, (reader) => {
     const id = connection.nextId++;
@@ -207,7 +228,11 @@ async function streamIn({ headers, body }: Reply, server: Server) {
   return undefined;
 }
 
-function takeNotice(connection: Connection, { data = '' }: SentEvent): void {
+function takeNotice(
+  connection: Connection,
+  { data = '' }: SentEvent,
+  passOn: (reader: Reader) => void,
+): void {
   const { readers, server, ending } = connection;
   const { id, value, cursor, error: fields } = fieldsIn(data);
   const reader = readers.get(id as number);
@@ -216,6 +241,8 @@ function takeNotice(connection: Connection, { data = '' }: SentEvent): void {
   if (reader === undefined) return;
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
   const error = errorOf(Object(fields) as Fields) ?? malformedStream();
+  // Each stream keeps its first reader, so there are never more streams than readers.
+  if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
   if (!mayPass(error) || error.code === 'QUEUE_FULL') return reader.onEnd(error);
   reader.onGap(error);
   noteFailure(server as Server, false);

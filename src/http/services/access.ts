@@ -82,6 +82,16 @@ export function serviceNamed({ services }: ServedServices, name: string): Served
   );
 }
 
+/** @throws ROUTE_NOT_FOUND */
+export function methodNamed(service: ServedService, name: string): Method {
+  const method = service.methods.get(name);
+  if (method !== undefined) return method;
+  throw notFound(
+    `the service "${service.name}" has no public command or query ${shownJson(name, 64)}; it has ${listed(service.methods)}. Only the option "public: true" makes one public`,
+    `${service.name}/${name}`,
+  );
+}
+
 /**
  * It returns a promise only if the schema or the hook does.
  *
@@ -92,12 +102,7 @@ export function admitCall(
   caller: Caller,
   { name, given }: { readonly name: string; readonly given: unknown },
 ): Admitted | Promise<Admitted> {
-  const method = service.methods.get(name);
-  if (method === undefined)
-    throw notFound(
-      `the service "${service.name}" has no public command or query ${shownJson(name, 64)}; it has ${listed(service.methods)}. Only the option "public: true" makes one public`,
-      `${service.name}/${name}`,
-    );
+  const method = methodNamed(service, name);
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
     const key = valid(keyOf, method.operation, input);
     const { id } = caller;

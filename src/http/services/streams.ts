@@ -27,6 +27,7 @@ import {
   type Admitted,
   admitCall,
   checkAllowed,
+  methodNamed,
   type ServedService,
   type ServedServices,
   serveServices,
@@ -114,6 +115,7 @@ async function openOrChange(state: ServedStreams, context: HttpContext): Promise
     }
     return jsonAnswer(200, { isChanged });
   }
+  if (add[0] !== undefined) serviceOf(state, add[0]);
   const id = drawNonce();
   const stream = new Stream(state, context, () => state.streams.delete(id));
   state.streams.set(id, stream);
@@ -177,12 +179,21 @@ function eventText(json: string): string {
   throw queryFailed(`a stream takes answers of up to ${streamLimits.noticeCharsMax} characters`);
 }
 
+/** @throws ROUTE_NOT_FOUND if this node lacks anything that the source names */
+function serviceOf(state: ServedStreams, source: Source): ServedService {
+  const service = serviceNamed(state, source.service);
+  if (source.name !== undefined) methodNamed(service, source.name);
+  if (source.kind === 'live' || service.definition.publicEvents?.length) return service;
+  const message = `the service "${service.name}" has no public events; name them in publicEvents`;
+  throw new KommanderError(message, { code: 'ROUTE_NOT_FOUND' });
+}
+
 type Run = () => Promise<void>;
 
 async function admitLive(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
   const { state, stream, caller } = adding;
   const { id, name = '', input = '' } = source;
-  const service = serviceNamed(state, source.service);
+  const service = serviceOf(state, source);
   const admitted = await admitQuery(service, caller, { name, given: givenIn(input) });
   return () =>
     runLive({ stream, feeder, admitted }, (answer) =>
@@ -224,12 +235,8 @@ function checkOf({ name }: ServedService, key: string | undefined): (caller: Cal
 async function admitSubscription(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
   const { state, stream, caller } = adding;
   const { id, name, key, after } = source;
-  const service = serviceNamed(state, source.service);
+  const service = serviceOf(state, source);
   const { publicEvents = [] } = service.definition;
-  if (publicEvents.length === 0) {
-    const message = `the service "${service.name}" has no public events; name them in publicEvents`;
-    throw new KommanderError(message, { code: 'ROUTE_NOT_FOUND' });
-  }
   await checkAllowed(service, caller, { kind: 'subscription', name: '', input: undefined, key });
   const given = givenIn(source.input ?? '');
   const first = name === undefined ? undefined : await admitQuery(service, caller, { name, given });

@@ -1,6 +1,6 @@
 // Lets a caller wait for the switch that its call needs, unless something blocks that switch.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { blockedSwitchText, KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
@@ -133,7 +133,7 @@ export function versionRefusal(
   const why =
     obstacles.length === 0
       ? 'The switch to the next version is under way; try again'
-      : `It cannot switch yet: ${obstacles
+      : `${blockedSwitchText}: ${obstacles
           .slice(0, namedMax)
           .map(({ message }) => message)
           .join('. ')}`;

@@ -2,7 +2,7 @@
 // a reader waits for it, one linearizable read after the other, so that no answer goes back.
 
 import { isDeepStrictEqual } from 'node:util';
-import { KommanderError } from '../../../base/errors.ts';
+import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
 import { pacedTurns } from '../../../base/sleep.ts';
 import { isThenable } from '../../../base/thenables.ts';
@@ -207,7 +207,13 @@ class LiveQueries {
       // The command that has woken the query is still running, and others may follow in its batch.
       await this.#nextTurn();
       try {
-        await journals.patiently((limits) => this.#read(shared, limits));
+        const refusal = await journals.patiently((limits) =>
+          this.#read(shared, limits).catch((error: Error) => {
+            if (isBlockedSwitch(error)) return error;
+            throw error;
+          }),
+        );
+        if (refusal) throw refusal;
         for (const reader of shared.waiting) offer(shared, reader);
       } catch (error) {
         for (const { wait } of shared.waiting) wait?.fail(error as Error);
