@@ -3,7 +3,7 @@
 import { invalidOption, type KommanderError } from '../base/errors.ts';
 import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
-import { schemasByName } from './commands/operations.ts';
+import { type Operation, schemasByName } from './commands/operations.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
 import type { AnyDefinition, JournalBounds } from './definition.ts';
 import { isKey } from './service/formats.ts';
@@ -154,18 +154,26 @@ function checkOperations(definition: AnyDefinition): void {
   const isSplit = canSplit(definition);
   for (const [name, { options }] of Object.entries(commands)) {
     checkName('commands', name);
+    checkPublic('commands', name, options);
     if (Object.hasOwn(queries, name)) throw mistake('queries', `has "${name}", as commands does`);
     if (isSplit && options?.key === undefined)
       throw mistake('commands', `has "${name}" without a key, although the state can be split`);
   }
   for (const [name, { options }] of Object.entries(queries)) {
     checkName('queries', name);
+    checkPublic('queries', name, options);
     if (isSplit && apply === undefined && (options?.key ?? options?.combine) === undefined)
       throw mistake(
         'queries',
         `has "${name}" without key or combine, although the state can be split`,
       );
   }
+}
+
+/** The port takes no input without a schema. A constant key needs none. */
+function checkPublic(option: string, name: string, options: Operation['options']): void {
+  if (options?.public && options.key?.length && options.input === undefined)
+    throw mistake(option, `has "${name}" with public and key, but no schema: add the option input`);
 }
 
 /** A handle with a method `then` would be taken for a promise. */

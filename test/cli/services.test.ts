@@ -12,7 +12,7 @@ import { after, before, type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import type { PlanJson } from '../../src/http/operators/services/sql.ts';
 import { statementsMax } from '../../src/http/operators/services/sql.ts';
-import { command, defineMachine, query } from '../../src/index.ts';
+import { command, defineMachine, query, unchecked } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { pageLimits } from '../../src/sqlite/operators/pages.ts';
 import { processLimits } from '../../src/sqlite/operators/process.ts';
@@ -60,7 +60,7 @@ const carts = defineMachine({
       if (id === 'closed') return refuse('CLOSED', { until: '\u001b[2J' });
       return counts.set(id, (counts.get(id) ?? 0n) + 1n).get(id);
     }),
-    pay: command({ ...byId, public: true }, (_, id, { refuse }) =>
+    pay: command({ ...byId, input: unchecked<string>(), public: true }, (_, id, { refuse }) =>
       id === 'unpaid' ? refuse('NO') : id,
     ),
     fill: command(

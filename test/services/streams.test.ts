@@ -15,7 +15,7 @@ import { until } from '../support/until.ts';
 import { shop } from './shop.ts';
 import { fullToken, openPorts, type Ports, prefixToken } from './support.ts';
 
-const byKey = { key: (key: string) => key, public: true } as const;
+const byKey = { input: unchecked<string>(), key: (key: string) => key, public: true } as const;
 const counts = defineMachine({
   initial: () => new Map<string, number>(),
   keyed: true,

@@ -1,7 +1,7 @@
 // Who may call what. `admitCall` is the one way from the names in a request to a command or query:
 // it finds what is public, checks the input, computes the key, and asks the token and the hook.
 
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { stackOf } from '../../base/thrown.ts';
@@ -103,6 +103,12 @@ export function admitCall(
   { name, given }: { readonly name: string; readonly given: unknown },
 ): Admitted | Promise<Admitted> {
   const method = methodNamed(service, name);
+  // Nothing would check it. Other languages write null for none.
+  if (method.operation.options?.input === undefined && given !== undefined) {
+    if (given === null) return admitCall(service, caller, { name, given: undefined });
+    const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
+    throw invalidArgument('input', problem);
+  }
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
     const key = valid(keyOf, method.operation, input);
     const { id } = caller;

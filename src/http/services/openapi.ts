@@ -102,8 +102,8 @@ function operationOf(schemas: Json, id: string, { kind, name, operation }: Metho
     operationId: id,
     summary: `The ${isCommand ? 'command' : 'query'} ${name}`,
     parameters: isCommand ? commandParameters : queryParameters,
-    requestBody: {
-      required: input !== undefined,
+    requestBody: input && {
+      required: true,
       ...json(add(schemas, `${id}.input`, described(input, 'input'))),
     },
     responses: {

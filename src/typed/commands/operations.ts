@@ -82,7 +82,10 @@ interface InputOptions<Given, Input> {
   readonly input?: Schema<Given, Input>;
   /** The key whose partition gets the call. */
   readonly key?: (input: Input) => string;
-  /** Whether callers of the [HTTP port](docs/build/client.md) may use it. Default: false. */
+  /**
+   * Whether callers of the [HTTP port](docs/build/client.md) may use it. Without `input`, they can
+   * pass none. Default: false.
+   */
   readonly public?: boolean;
   /** Describes the JSON of the result in the OpenAPI document. It is not run. */
   readonly result?: AnySchema;
