@@ -12,10 +12,10 @@ export interface ClientOptions {
    */
   readonly urls: readonly string[];
   /**
-   * A [token](docs/reference/http-api.md#who-may-ask), or a function that returns one for each
-   * call.
+   * A [token](docs/reference/http-api.md#who-may-ask), or a function that returns one, or a promise
+   * of one, for each call.
    */
-  readonly token?: string | (() => string) | undefined;
+  readonly token?: string | (() => string | PromiseLike<string>) | undefined;
   /** Milliseconds for a call with all its attempts. Range: 1 to 2,147,483,647. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
   /**

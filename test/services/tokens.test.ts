@@ -113,3 +113,35 @@ test('a line of tokens has at most one id, which is not empty', () => {
       code: 'INVALID_OPTION',
     });
 });
+
+test('the function for the token may be asynchronous, within the limits of its call', async () => {
+  const { token } = await signed({ write: '*' });
+  const of = (token: () => Promise<string>) => ports.client({ token }).service<typeof shop>('shop');
+  const { offer, free } = of(async () => token);
+  const one = () => offer({ show: 'async', seats: 1 });
+  await one();
+  await Promise.all([one(), one(), one()]);
+  assert.equal(await free('async'), 4);
+  const unsent = { code: 'TRANSPORT_FAILED', mayHaveCommitted: false };
+  await assert.rejects(of(() => Promise.reject(new Error('offline'))).free('a'), unsent);
+  await assert.rejects(of(async () => 'a b').free('a'), { code: 'INVALID_OPTION' });
+  const silent = of(() => new Promise(() => {}));
+  await assert.rejects(silent.free('a', { timeoutMs: 1 }), unsent);
+  await assert.rejects(silent.free('a', { signal: AbortSignal.abort() }), { code: 'ABORTED' });
+});
+
+test('a live query goes on with a new token when the old one expires', async (t) => {
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  let count = 0;
+  const token = async (): Promise<string> => {
+    if (++count === 2) throw new Error('offline');
+    return (await signed({ read: ['renewed'], ttlMs: 1_000 })).token;
+  };
+  const live = ports.client({ token }).service<typeof shop>('shop').free.live('renewed');
+  t.after(() => live.return());
+  assert.equal((await live.next()).value, 0);
+  t.mock.timers.tick(2_001);
+  await ports.nodes[0]?.service(shop).offer({ show: 'renewed', seats: 1 });
+  assert.equal((await live.next()).value, 1);
+  assert.ok(count >= 3);
+});

@@ -130,13 +130,6 @@ export function checkedUrls(urls: readonly string[]): readonly string[] {
   });
 }
 
-/** @throws INVALID_OPTION */
-export function checkedToken(token: string | (() => string)): string {
-  const present = typeof token === 'function' ? token() : token;
-  if (isToken(present)) return present;
-  throw invalidOption('token', 'must return printable ASCII without spaces or line ends');
-}
-
 /** @throws INVALID_ARGUMENT */
 export function checkKey(key: string): void {
   if (!isText(key) || key === '')
@@ -158,6 +151,6 @@ function isText(value: unknown): boolean {
   return typeof value === 'string' && value.isWellFormed();
 }
 
-function isToken(value: unknown): boolean {
+export function isToken(value: unknown): boolean {
   return typeof value === 'string' && /^[!-~]+$/.test(value);
 }

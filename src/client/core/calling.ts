@@ -13,8 +13,8 @@ import {
 import { httpStatusOf } from '../../base/http-errors.ts';
 import type { CallOptions } from '../api.ts';
 import { aborted, isVerdict } from '../protocol/answers.ts';
-import { checkedToken } from './arguments.ts';
 import { Attempt, type Attempts, type Caller, makeAttempt, type Request } from './attempts.ts';
+import { tokenOf, withToken } from './credentials.ts';
 import { alarm, jittered, stopwatch } from './runtime.ts';
 import { noteFailure, ranked, rankedFor, type Server } from './servers.ts';
 
@@ -47,14 +47,13 @@ class Call<Result> implements Attempts<Result> {
   /** Undefined once the call has ended. */
   resolve: ((result: Result | Promise<Result>) => void) | undefined;
 
-  constructor(caller: Caller, request: Request<Result>, options: CallOptions) {
+  constructor(caller: Caller, request: Request<Result>, options: CallOptions, token?: string) {
     const { signal, timeoutMs = caller.timeoutMs } = options;
-    const { token } = caller;
     const elapsedMs = stopwatch();
     this.caller = caller;
     this.request = request;
     this.isWrite = request.isWrite ?? (request.method === 'PUT' || request.method === 'DELETE');
-    this.credentials = token ? { authorization: `Bearer ${checkedToken(token)}` } : noCredentials;
+    this.credentials = token ? { authorization: `Bearer ${token}` } : noCredentials;
     this.signal = signal;
     this.restMs = () => timeoutMs - elapsedMs();
   }
@@ -86,7 +85,10 @@ export function callServers<Result>(
   options: CallOptions,
 ): Promise<Result> {
   return new Promise((resolve) => {
-    const call = new Call(caller, request, options);
+    const token = tokenOf(caller);
+    if (typeof token === 'object')
+      return resolve(withToken(caller, token, options, (own, rest) => callServers(own, request, rest)));
+    const call = new Call(caller, request, options, token);
     call.resolve = resolve;
     step(call, false);
   });

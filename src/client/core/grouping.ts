@@ -8,10 +8,10 @@ import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { CallOptions, Written } from '../api.ts';
 import { errorOf, type Fields } from '../protocol/answers.ts';
 import { batchLimits, type GroupOutcome, type Operation } from '../protocol/batch.ts';
-import { checkedToken } from './arguments.ts';
 import type { Request } from './attempts.ts';
 import { beforeBatch, unbatchedMs } from './batching.ts';
 import { callServers } from './calling.ts';
+import { tokenOf, withToken } from './credentials.ts';
 import { stopwatch } from './runtime.ts';
 import { forgetRange, type KnownRange, rangeOf, ranked } from './servers.ts';
 import { inSession, operationOf, type Write, type Writer, writeAlone } from './sessions.ts';
@@ -33,7 +33,10 @@ export function writeInGroup(writer: Writer, write: Write, limits: Limits): Prom
   if (range === undefined || operation === undefined) return writeAlone(writer, write, limits);
   const { key, value = '', valueBase64 = '' } = operation;
   const chars = key.length + value.length + valueBase64.length;
-  const group = groupFor(writer, range, { key, limits, chars });
+  const token = tokenOf(writer);
+  if (typeof token === 'object')
+    return withToken(writer, token, limits, (own, rest) => writeInGroup(own, write, rest));
+  const group = groupFor(writer, range, { key, token, limits, chars });
   group.chars += chars;
   return new Promise((resolve, reject) => {
     group.members.push(new Member(write, operation, resolve, reject));
@@ -94,9 +97,8 @@ const openGroups = new WeakMap<KnownRange, Group>();
 function groupFor(
   writer: Writer,
   range: KnownRange,
-  { key, limits, chars }: { readonly key: string; readonly limits: Limits; readonly chars: number },
+  { key, token, limits, chars }: Omit<Gathered<unknown>, 'members'> & { readonly key: string },
 ): Group {
-  const token = writer.token && checkedToken(writer.token);
   const open = openGroups.get(range);
   if (open !== undefined && hasRoom(open, { token, limits, chars })) return open;
   const group: Group = { range, limits, token, members: [], chars: 0 };

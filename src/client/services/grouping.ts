@@ -4,9 +4,9 @@
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { checkedToken } from '../core/arguments.ts';
 import { beforeBatch } from '../core/batching.ts';
 import { callServers } from '../core/calling.ts';
+import { tokenOf, withToken } from '../core/credentials.ts';
 import { type Gathered, groupCharsMax, hasRoom, type Limits } from '../core/grouping.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { rankedFor } from '../core/servers.ts';
@@ -50,7 +50,9 @@ export function callInGroup(remote: Remote, call: ServiceCall, limits: Limits): 
     routes.names.get(call.name)?.isQuery === false;
   const range = mayJoin ? routes.rangeAt(call.hash) : undefined;
   if (range === undefined) return callAlone(remote, call, {}, limits);
-  const token = writer.token && checkedToken(writer.token);
+  const token = tokenOf(writer);
+  if (typeof token === 'object')
+    return withToken(writer, token, limits, (own, rest) => callInGroup({ ...remote, writer: own }, call, rest));
   const open = openGroups.get(range);
   const group =
     open !== undefined && hasRoom(open, { token, limits, chars })

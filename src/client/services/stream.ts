@@ -3,9 +3,9 @@
 // During a deployment, the readers whose names that node lacks share a further stream.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { checkedToken } from '../core/arguments.ts';
 import type { Caller } from '../core/attempts.ts';
 import { callServers, pauseMsOf } from '../core/calling.ts';
+import { tokenOf, withToken } from '../core/credentials.ts';
 import { type SentEvent, sentEvents } from '../core/event-stream.ts';
 import { afterTurn, alarm, pause, stopwatch } from '../core/runtime.ts';
 import { type Reply, send } from '../core/sending.ts';
@@ -176,17 +176,21 @@ export class ClientStream {
     connection.isChanging = false;
   }
 
-  async #tryTell({ server, ending }: Connection, change: StreamRequest): Promise<boolean> {
-    const { token, fetch } = this.#caller;
+  async #tryTell(connection: Connection, change: StreamRequest, caller = this.#caller): Promise<boolean> {
+    const { server, ending } = connection;
     const body = JSON.stringify(change);
     const tryCount = Math.min(changeTries.max, this.#readers.size / changeTries.readersForEach);
     let cancel = (): void => {};
     try {
+      const token = tokenOf(caller);
+      const limits = { signal: ending.signal, timeoutMs: changeMsMax };
+      if (typeof token === 'object')
+        return await withToken(caller, token, limits, (own) => this.#tryTell(connection, change, own));
       for (let count = 0; count <= tryCount; count++) {
-        const credentials = token && { authorization: `Bearer ${checkedToken(token)}` };
+        const credentials = token && { authorization: `Bearer ${token}` };
         const message = { method: 'POST', path: streamPath, body };
         const all = { ...headers, ...credentials };
-        const sending = send(fetch, server as Server, { ...message, headers: all });
+        const sending = send(caller.fetch, server as Server, { ...message, headers: all });
         cancel();
         cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timePassed(changeMsMax)));
         const { isChanged } = fieldsIn(await (await sending.reply).text());
