@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import * as v from 'valibot';
+import { z } from 'zod';
 import { command, defineMachine, query } from '../../src/index.ts';
 import { openPorts } from './support.ts';
 
@@ -10,6 +12,11 @@ const sums = defineMachine({
   commands: { add: command({ public: true }, (state, step?: number) => (state.sum += step ?? 1)) },
   queries: {
     sum: query({ public: true }, ({ sum }, _?: number) => sum),
+    zod: query(
+      { input: z.object({ at: z.date().nullable(), ids: z.array(z.bigint()), text: z.string() }), public: true },
+      (_, { at, ids, text }) => [at?.getTime(), ids.map((id) => id + 1n), typeof text],
+    ),
+    valibot: query({ input: v.object({ at: v.date() }), public: true }, (_, { at }) => at.getTime()),
   },
 });
 const ports = await openPorts({ machines: { sums } });
@@ -37,4 +44,14 @@ test('what is public and has a key needs a schema', () => {
         message: /"a" with public and key.*add the option input/,
       },
     );
+});
+
+test('plain JSON gives dates and big integers as results have them', async () => {
+  const post = (name: string, input: object) => ports.post(`/v1/services/sums/${name}`, JSON.stringify(input));
+  const input = { at: new Date(5), ids: ['9007199254740993'], text: '1' };
+  assert.deepEqual(await (await post('zod', input)).json(), [5, ['9007199254740994'], 'string']);
+  assert.equal(await (await post('valibot', input)).json(), 5);
+  const times = ['1', '2026-02-30T00:00:00Z', '2026-01-01T00:00:00', '2026-01-01T25:00:00Z'];
+  for (const wrong of [...times.map((at) => ({ at })), { ids: [''] }, { ids: ['1'.repeat(1_001)] }])
+    assert.equal((await post('zod', { ...input, ...wrong })).status, 400);
 });

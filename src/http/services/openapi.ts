@@ -9,6 +9,7 @@ import type { Method } from '../../node/services/routing/service-handles.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
 import type { ServedServices } from './access.ts';
+import { bigintPattern } from './plain-input.ts';
 
 type Json = Record<string, unknown>;
 
@@ -133,11 +134,21 @@ function described(schema: Described | undefined, side: 'input' | 'output'): Jso
   }
   try {
     // One part that JSON lacks, such as a Date, must not cost the description of the others.
-    const libraryOptions = { unrepresentable: 'any', errorMode: 'ignore' };
+    const libraryOptions = { unrepresentable: 'any', errorMode: 'ignore', override: describeText };
     return jsonSchema[side]({ target: 'draft-2020-12', libraryOptions });
   } catch (error) {
     return { description: `This schema has no JSON Schema: ${reasonOf(error)}` };
   }
+}
+
+/** Zod calls it for each part of a schema. Plain JSON has these two types as text. */
+function describeText(part: {
+  readonly zodSchema: { readonly _zod: { readonly def: Json } };
+  readonly jsonSchema: Json;
+}): void {
+  const { type } = part.zodSchema._zod.def;
+  if (type === 'date') Object.assign(part.jsonSchema, { type: 'string', format: 'date-time' });
+  if (type === 'bigint') Object.assign(part.jsonSchema, { type: 'string', pattern: bigintPattern.source });
 }
 
 /**

@@ -12,6 +12,7 @@ import type { HttpContext } from '../group.ts';
 import { parseIdempotency } from '../idempotency.ts';
 import { consistencyNames, parseConsistency } from '../parameters.ts';
 import { admitCall, type ServedServices, serviceNamed } from './access.ts';
+import { admitPlain } from './plain-input.ts';
 import { answerText, givenIn, runCommand, runQuery, verdictOf } from './running.ts';
 
 export async function callPlainly(state: ServedServices, context: HttpContext): Promise<Answer> {
@@ -19,7 +20,7 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const given = inputIn(await context.readBody(callBytesMax, 'input'));
-  const admitted = await admitCall(service, caller, { name, given });
+  const admitted = await admitPlain(given, (given) => admitCall(service, caller, { name, given }));
   if (admitted.method.kind === 'queries') {
     const options = parseConsistency(parseQuery(query, consistencyNames), 'linearizable');
     return { status: 200, body: `${answerText(await runQuery(admitted, options), plainJson)}\n` };

@@ -34,6 +34,7 @@ import {
   serviceNamed,
 } from './access.ts';
 import { inputIn, plainJson } from './plain.ts';
+import { admitPlain } from './plain-input.ts';
 import { answerText, givenIn, queryFailed } from './running.ts';
 import { type Feeder, Stream, type StreamPort } from './stream.ts';
 import { StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
@@ -284,7 +285,7 @@ async function livePlainly(state: ServedStreams, context: HttpContext): Promise<
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
-  const admitted = await admitQuery(service, caller, { name, given: inputIn(Buffer.from(input)) });
+  const admitted = await admitPlain(inputIn(Buffer.from(input)), (given) => admitQuery(service, caller, { name, given }));
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);
   // An `EventSource` comes back after so many milliseconds.
