@@ -58,9 +58,10 @@ export function defineMachine<
   Earlier = never,
   Command = CallOf<Commands>,
   Result = ResultOf<Commands[keyof Commands]>,
+  Public extends string = never,
 >(
-  definition: ServiceDefinition<State, Commands, Queries, Events, Earlier, Command, Result>,
-): Service<State, Commands, Queries, Events, Command, Result>;
+  definition: ServiceDefinition<State, Commands, Queries, Events, Earlier, Command, Result, Public>,
+): Service<State, Commands, Queries, Events, Command, Result, NoInfer<Public>>;
 /** Defines a machine with one function for all its commands. @throws INVALID_OPTION */
 export function defineMachine<State extends object, Command, Result, Queries, Earlier = never>(
   definition: MachineDefinition<State, Command, Result, Queries, Earlier>,

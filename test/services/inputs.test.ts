@@ -55,3 +55,10 @@ test('plain JSON gives dates and big integers as results have them', async () =>
   for (const wrong of [...times.map((at) => ({ at })), { ids: [''] }, { ids: ['1'.repeat(1_001)] }])
     assert.equal((await post('zod', { ...input, ...wrong })).status, 400);
 });
+
+test('a call at a wrong URL has had no effect, unless the answer leaves that open', async () => {
+  const sumAt = (status: number) =>
+    ports.client({ fetch: async () => new Response('<html>', { status }) }).service<typeof sums>('sums').sum();
+  await assert.rejects(sumAt(404), { code: 'TRANSPORT_FAILED', mayHaveCommitted: false });
+  await assert.rejects(sumAt(200), { code: 'OUTCOME_UNKNOWN', mayHaveCommitted: true });
+});

@@ -129,7 +129,7 @@ test('a slow subscriber loses nothing, and holds up no live query (slow)', async
   await add('slow');
   await until(() => live.items.at(-1) === 2);
   const names: unknown[] = [];
-  while (names.length < 5) names.push((await next(items))?.event.name);
+  while (names.length < 5) names.push((await next(items))?.event.name satisfies 'added' | 'noted' | undefined);
   assert.deepEqual(names, ['noted', 'noted', 'noted', 'noted', 'added']);
   await client.close();
 });
@@ -140,7 +140,9 @@ test('any language follows a query as server-sent events', async () => {
       headers: { authorization: `Bearer ${prefixToken}` },
     });
   assert.equal((await open('one/live?input="foreign"')).status, 403);
-  assert.equal((await open('one/live?input=bare')).status, 400);
+  const bare = await open('one/live?input=bare');
+  assert.equal(bare.status, 400);
+  assert.match(await bare.text(), /the input must be JSON/);
   const { body } = await open('one/live?input="own/plain"');
   const answers: string[] = [];
   for await (const { data } of sentEvents('', body as never, undefined)) {

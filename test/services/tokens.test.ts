@@ -74,6 +74,9 @@ test('createToken refuses what could only be a mistake', async () => {
   const read = ['a'];
   for (const options of [{}, { read: 'a' }, { read, signWith: 'short' }, { read, ttl: 1 }])
     await assert.rejects(signed(options as object), { code: 'INVALID_OPTION' });
+  await assert.rejects(signed({ read: ['*'] }), { code: 'INVALID_OPTION', message: /read: '\*'/ });
+  const lesser = ports.client(await signed({ read, signWith: prefixToken }));
+  await assert.rejects(lesser.service<typeof shop>('shop').free('a'), /signer .* full access/);
 });
 
 test('the id in a token reaches the hook and the command, also in a group', async () => {

@@ -240,7 +240,9 @@ function takeOutcome<Result>(
     return;
   }
   const isOfService = call.request.leader !== undefined;
-  const mayHaveWritten = call.isWrite && (outcome.mayHaveCommitted || attempt.hasRun);
+  // Whatever has answered so has no such route, and has passed nothing on.
+  const isAstray = isOfService && (outcome.details.status === 404 || outcome.details.status === 405);
+  const mayHaveWritten = call.isWrite && ((outcome.mayHaveCommitted && !isAstray) || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.

@@ -38,7 +38,13 @@ export interface EventService {
   readonly events: unknown;
 }
 
-type EventOf<Events> = {
+type PublicEvents<Service> = Service extends {
+  readonly definition: { readonly publicEvents?: readonly (infer Name)[] };
+}
+  ? Name
+  : string;
+
+type EventOf<Events, Public> = {
   readonly id: string;
   readonly key: string;
   readonly timeMs: number;
@@ -49,14 +55,14 @@ type EventOf<Events> = {
         readonly name: Name;
         readonly data: Events[Name] extends Schema<infer _, infer Data> ? Data : never;
       };
-    }[keyof Events]);
+    }[keyof Events & Public]);
 
 /** A public event, or the answer of the query in `from` for one partition. */
 export type RemoteItem<
   Service extends EventService,
   Query extends PublicNames<Service['queries']> = never,
 > = { readonly cursor: string } & (
-  | { readonly event: EventOf<Service['events']>; readonly state?: undefined }
+  | { readonly event: EventOf<Service['events'], PublicEvents<Service>>; readonly state?: undefined }
   | (Query extends unknown
       ? {
           readonly event?: undefined;

@@ -55,6 +55,9 @@ export async function createToken(options: TokenOptions): Promise<string> {
   const { signWith, service, read, write, id: sub, ttlMs } = settingsOf(tokenTable, options);
   if ((read ?? write) === undefined)
     throw invalidOption('read', 'or write must be given, or the token would allow nothing');
+  for (const [name, keys] of Object.entries({ read, write }))
+    if (keys !== '*' && keys?.includes('*'))
+      throw invalidOption(name, `lists whole keys; for all keys, give ${name}: '*' without a list`);
   const exp = Math.ceil((webClock.wallMs() + ttlMs) / 1_000);
   const claims: Claims = { exp, service, sub, read, write };
   const parts = [{ alg: 'HS256', typ: 'JWT' }, claims];

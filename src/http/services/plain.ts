@@ -38,10 +38,10 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
 }
 
 /** @throws INVALID_ARGUMENT */
-export function inputIn(body: Uint8Array): unknown {
+export function inputIn(body: Uint8Array, argument: 'body' | 'input' = 'body'): unknown {
   if (body.byteLength === 0) return undefined;
   if (jsonOf(body) === undefined)
-    throw invalidArgument('body', 'the body must be the input as JSON; a text needs its quotes');
+    throw invalidArgument(argument, `the ${argument} must be JSON; a text needs its quotes`);
   const text = utf8Text(body);
   const change = changedNumberIn(text);
   if (change !== undefined) throw invalidArgument('input', `the input is not valid: ${change}`);

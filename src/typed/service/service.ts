@@ -31,6 +31,7 @@ export interface ServiceDefinition<
   Earlier = never,
   Command = never,
   Result = never,
+  Public extends string = string,
 > extends SharedDefinition<State, Command, Result, Earlier> {
   /** The commands by name: each is made by `command`, or is a plain function. */
   readonly commands: Commands & ServiceCommands<NoInfer<State>, NoInfer<Events>>;
@@ -41,7 +42,7 @@ export interface ServiceDefinition<
   /** How long subscribers can read events and refusals. */
   readonly journal?: JournalBounds;
   /** The events to which callers of the HTTP port may subscribe. Default: none. */
-  readonly publicEvents?: readonly (keyof EventData<NoInfer<Events>> & string)[];
+  readonly publicEvents?: readonly Public[] & readonly (keyof EventData<NoInfer<Events>>)[];
   /**
    * Decides on each call through the HTTP port, after its token has allowed it. Only `true` lets
    * the call pass. It runs on the node that was asked, and may be asynchronous.
@@ -86,7 +87,11 @@ export interface Service<
   Events = unknown,
   Command = CallOf<Commands>,
   Result = ResultOf<Commands[keyof Commands]>,
+  Public extends string = string,
 > extends TypedMachine<State, Command, Result, Queries> {
+  readonly definition: TypedMachine<State, Command, Result, Queries>['definition'] & {
+    readonly publicEvents?: readonly Public[];
+  };
   /** These three are for the definition of the next version. */
   readonly commands: Commands;
   readonly queries: Queries;
