@@ -46,7 +46,8 @@ export interface OptionNames {
 
 const problemTextsOf = ({ origins }: OptionNames) => ({
   'no-token': 'the request has no token: send the header "authorization: Bearer TOKEN"',
-  'wrong-token': 'the token of the request is not valid here (if it is a signed one, its signer must be listed with full access or write=*)',
+  'wrong-token':
+    'the token of the request is not valid here (if it is a signed one, its signer must be listed with full access or write=*)',
   'expired-token': 'the token of the request has expired: get a new one',
   'wrong-claims':
     'the signed token needs "service", and "exp" in seconds within a day from now; "read" and "write" are lists of up to 64 keys or "*", and "sub" is a short text',

@@ -13,10 +13,15 @@ const sums = defineMachine({
   queries: {
     sum: query({ public: true }, ({ sum }, _?: number) => sum),
     zod: query(
-      { input: z.object({ at: z.date().nullable(), ids: z.array(z.bigint()), text: z.string() }), public: true },
+      {
+        input: z.object({ at: z.date().nullable(), ids: z.array(z.bigint()), text: z.string() }),
+        public: true,
+      },
       (_, { at, ids, text }) => [at?.getTime(), ids.map((id) => id + 1n), typeof text],
     ),
-    valibot: query({ input: v.object({ at: v.date() }), public: true }, (_, { at }) => at.getTime()),
+    valibot: query({ input: v.object({ at: v.date() }), public: true }, (_, { at }) =>
+      at.getTime(),
+    ),
   },
 });
 const ports = await openPorts({ machines: { sums } });
@@ -47,7 +52,8 @@ test('what is public and has a key needs a schema', () => {
 });
 
 test('plain JSON gives dates and big integers as results have them', async () => {
-  const post = (name: string, input: object) => ports.post(`/v1/services/sums/${name}`, JSON.stringify(input));
+  const post = (name: string, input: object) =>
+    ports.post(`/v1/services/sums/${name}`, JSON.stringify(input));
   const input = { at: new Date(5), ids: ['9007199254740993'], text: '1' };
   assert.deepEqual(await (await post('zod', input)).json(), [5, ['9007199254740994'], 'string']);
   assert.equal(await (await post('valibot', input)).json(), 5);
@@ -58,7 +64,10 @@ test('plain JSON gives dates and big integers as results have them', async () =>
 
 test('a call at a wrong URL has had no effect, unless the answer leaves that open', async () => {
   const sumAt = (status: number) =>
-    ports.client({ fetch: async () => new Response('<html>', { status }) }).service<typeof sums>('sums').sum();
+    ports
+      .client({ fetch: async () => new Response('<html>', { status }) })
+      .service<typeof sums>('sums')
+      .sum();
   await assert.rejects(sumAt(404), { code: 'TRANSPORT_FAILED', mayHaveCommitted: false });
   await assert.rejects(sumAt(200), { code: 'OUTCOME_UNKNOWN', mayHaveCommitted: true });
 });

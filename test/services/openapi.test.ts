@@ -37,7 +37,10 @@ test('the document has what is public, and every reference in it leads somewhere
   assert.deepEqual(schemas['s.converted.input'], { type: 'string' });
   assert.match(schemas['s.plain.input']?.description ?? '', /toStandardJsonSchema/);
   assert.match(JSON.stringify(schemas['s.tree.input']), /"children".*schemas\/s\.tree\.input"/);
-  assert.match(JSON.stringify(schemas['s.tree.input']), /"at":\{"type":"string","format":"date-time"/);
+  assert.match(
+    JSON.stringify(schemas['s.tree.input']),
+    /"at":\{"type":"string","format":"date-time"/,
+  );
   for (const [, reference = ''] of text.matchAll(/"\$ref":"([^"]*)"/g))
     assert.ok(reference.replace('#/components/schemas/', '') in schemas, reference);
   assert.equal(await (await ports.post('/v1/services/s/a%20forest', '[]')).json(), 1);

@@ -129,7 +129,8 @@ test('a slow subscriber loses nothing, and holds up no live query (slow)', async
   await add('slow');
   await until(() => live.items.at(-1) === 2);
   const names: unknown[] = [];
-  while (names.length < 5) names.push((await next(items))?.event.name satisfies 'added' | 'noted' | undefined);
+  while (names.length < 5)
+    names.push((await next(items))?.event.name satisfies 'added' | 'noted' | undefined);
   assert.deepEqual(names, ['noted', 'noted', 'noted', 'noted', 'added']);
   await client.close();
 });

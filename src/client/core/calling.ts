@@ -87,7 +87,9 @@ export function callServers<Result>(
   return new Promise((resolve) => {
     const token = tokenOf(caller);
     if (typeof token === 'object')
-      return resolve(withToken(caller, token, options, (own, rest) => callServers(own, request, rest)));
+      return resolve(
+        withToken(caller, token, options, (own, rest) => callServers(own, request, rest)),
+      );
     const call = new Call(caller, request, options, token);
     call.resolve = resolve;
     step(call, false);
@@ -241,8 +243,10 @@ function takeOutcome<Result>(
   }
   const isOfService = call.request.leader !== undefined;
   // Whatever has answered so has no such route, and has passed nothing on.
-  const isAstray = isOfService && (outcome.details.status === 404 || outcome.details.status === 405);
-  const mayHaveWritten = call.isWrite && ((outcome.mayHaveCommitted && !isAstray) || attempt.hasRun);
+  const isAstray =
+    isOfService && (outcome.details.status === 404 || outcome.details.status === 405);
+  const mayHaveWritten =
+    call.isWrite && ((outcome.mayHaveCommitted && !isAstray) || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.

@@ -52,7 +52,9 @@ export function callInGroup(remote: Remote, call: ServiceCall, limits: Limits): 
   if (range === undefined) return callAlone(remote, call, {}, limits);
   const token = tokenOf(writer);
   if (typeof token === 'object')
-    return withToken(writer, token, limits, (own, rest) => callInGroup({ ...remote, writer: own }, call, rest));
+    return withToken(writer, token, limits, (own, rest) =>
+      callInGroup({ ...remote, writer: own }, call, rest),
+    );
   const open = openGroups.get(range);
   const group =
     open !== undefined && hasRoom(open, { token, limits, chars })

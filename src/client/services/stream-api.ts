@@ -62,7 +62,10 @@ export type RemoteItem<
   Service extends EventService,
   Query extends PublicNames<Service['queries']> = never,
 > = { readonly cursor: string } & (
-  | { readonly event: EventOf<Service['events'], PublicEvents<Service>>; readonly state?: undefined }
+  | {
+      readonly event: EventOf<Service['events'], PublicEvents<Service>>;
+      readonly state?: undefined;
+    }
   | (Query extends unknown
       ? {
           readonly event?: undefined;

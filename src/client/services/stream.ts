@@ -176,7 +176,11 @@ export class ClientStream {
     connection.isChanging = false;
   }
 
-  async #tryTell(connection: Connection, change: StreamRequest, caller = this.#caller): Promise<boolean> {
+  async #tryTell(
+    connection: Connection,
+    change: StreamRequest,
+    caller = this.#caller,
+  ): Promise<boolean> {
     const { server, ending } = connection;
     const body = JSON.stringify(change);
     const tryCount = Math.min(changeTries.max, this.#readers.size / changeTries.readersForEach);
@@ -185,7 +189,9 @@ export class ClientStream {
       const token = tokenOf(caller);
       const limits = { signal: ending.signal, timeoutMs: changeMsMax };
       if (typeof token === 'object')
-        return await withToken(caller, token, limits, (own) => this.#tryTell(connection, change, own));
+        return await withToken(caller, token, limits, (own) =>
+          this.#tryTell(connection, change, own),
+        );
       for (let count = 0; count <= tryCount; count++) {
         const credentials = token && { authorization: `Bearer ${token}` };
         const message = { method: 'POST', path: streamPath, body };

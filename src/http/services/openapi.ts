@@ -148,7 +148,8 @@ function describeText(part: {
 }): void {
   const { type } = part.zodSchema._zod.def;
   if (type === 'date') Object.assign(part.jsonSchema, { type: 'string', format: 'date-time' });
-  if (type === 'bigint') Object.assign(part.jsonSchema, { type: 'string', pattern: bigintPattern.source });
+  if (type === 'bigint')
+    Object.assign(part.jsonSchema, { type: 'string', pattern: bigintPattern.source });
 }
 
 /**

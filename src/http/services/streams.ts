@@ -285,7 +285,9 @@ async function livePlainly(state: ServedStreams, context: HttpContext): Promise<
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
-  const admitted = await admitPlain(inputIn(Buffer.from(input), 'input'), (given) => admitQuery(service, caller, { name, given }));
+  const admitted = await admitPlain(inputIn(Buffer.from(input), 'input'), (given) =>
+    admitQuery(service, caller, { name, given }),
+  );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);
   // An `EventSource` comes back after so many milliseconds.
