@@ -11,7 +11,7 @@ const sums = defineMachine({
   initial: () => ({ sum: 0 }),
   commands: { add: command({ public: true }, (state, step?: number) => (state.sum += step ?? 1)) },
   queries: {
-    sum: query({ public: true }, ({ sum }, _?: number) => sum),
+    sum: query({ public: true }, ({ sum }, more?: number) => sum + (more ?? 0)),
     zod: query(
       {
         input: z.object({ at: z.date().nullable(), ids: z.array(z.bigint()), text: z.string() }),

@@ -208,8 +208,8 @@ class LiveQueries {
       await this.#nextTurn();
       try {
         const refusal = await journals.patiently((limits) =>
-          this.#read(shared, limits).catch((error: Error) => {
-            if (isBlockedSwitch(error)) return error;
+          this.#read(shared, limits).catch((error: unknown) => {
+            if (isBlockedSwitch(error)) return error as Error;
             throw error;
           }),
         );
