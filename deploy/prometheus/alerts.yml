@@ -149,7 +149,7 @@ groups:
             cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
             cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed",
             cause!~"jobs-failed|jobs-waiting|queues-nearly-full|schedule-overdue|schedule-failed",
-            cause!~"consumer-stuck|consumer-overtaken"
+            cause!~"consumer-stuck|consumer-overtaken|backup-behind"
           }) > 0
         for: 2m
         annotations:

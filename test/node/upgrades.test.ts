@@ -92,6 +92,7 @@ test('the status names the generation of each node, and who holds each feature b
       'callers bcde',
       'queues bcde',
       'outcomes bcde',
+      'cuts bcde',
     ],
   );
 });
