@@ -55,7 +55,11 @@ test('the package has all that its exports and pages lead to, and neither tests 
   );
   const compiled = files.filter((file) => file.startsWith('dist/'));
   const sourceOf = (file: string): string =>
-    file.replace(/^dist/, 'src').replace(/(?:\.d\.ts|\.js)$/, '.ts');
+    file.includes('/protocol/devalue/')
+      ? file
+          .replace(/^.*\/(?=LICENSE)/, 'node_modules/devalue/')
+          .replace(/^dist.*\//, 'node_modules/devalue/src/')
+      : file.replace(/^dist/, 'src').replace(/(?:\.d\.ts|\.js)$/, '.ts');
   assert.deepEqual(
     compiled.filter(
       (file) => /\.test\./.test(file) || !existsSync(path.join(root, sourceOf(file))),
