@@ -1,7 +1,7 @@
 // Keeps objects as files below a directory, which several computers may share. A file is written
 // as a draft, synced, and then linked to its own name, which fails if that name exists.
 
-import { link, mkdir, open, readdir, rm, rmdir, stat } from 'node:fs/promises';
+import { type FileHandle, link, mkdir, open, readdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { errorCodeOf } from '../../base/thrown.ts';
 import { type BackupStore, storedBytesMax } from '../../ports/backup-store.ts';
@@ -28,11 +28,12 @@ export function directoryStore(root: string): BackupStore {
       const draft = join(drafts, drawNonce());
       let isNew: boolean;
       try {
-        await using file = await open(draft, 'wx', 0o600);
-        await file.writeFile(bytes, { signal });
-        await file.sync();
-        // The time of the file system, which may be that of another computer.
-        const { mtimeMs } = await file.stat();
+        const { mtimeMs } = await closing(await open(draft, 'wx', 0o600), async (file) => {
+          await file.writeFile(bytes, { signal });
+          await file.sync();
+          // It has the time of the file system, which may be that of another computer.
+          return file.stat();
+        });
         if (Math.abs(mtimeMs - sweptMs) > draftMsMax) {
           sweptMs = mtimeMs;
           await removeDrafts(drafts, mtimeMs - draftMsMax);
@@ -51,11 +52,13 @@ export function directoryStore(root: string): BackupStore {
       return isNew;
     },
     async get(name, { signal }) {
-      await using file = await unless(['ENOENT'], open(join(root, name), 'r'));
+      const file = await unless(['ENOENT'], open(join(root, name), 'r'));
       if (file === undefined) return undefined;
-      if ((await file.stat()).size > storedBytesMax)
-        throw new Error(`the file has more than ${storedBytesMax} bytes, so no backup wrote it`);
-      return piecesOf([await file.readFile({ signal })]);
+      return closing(file, async () => {
+        if ((await file.stat()).size > storedBytesMax)
+          throw new Error(`the file has more than ${storedBytesMax} bytes, so no backup wrote it`);
+        return piecesOf([await file.readFile({ signal })]);
+      });
     },
     async list(prefix, { after = '', limit }) {
       const names: string[] = [];
@@ -127,8 +130,19 @@ async function* namesBelow(
 async function syncFolder(path: string): Promise<void> {
   // Windows cannot open directories. NTFS journals their changes.
   if (process.platform === 'win32') return;
-  await using folder = await open(path, 'r');
-  await folder.sync();
+  await closing(await open(path, 'r'), (folder) => folder.sync());
+}
+
+/** Node.js 22 lacks `await using`, and its worker threads load this source as it is in tests. */
+async function closing<Value>(
+  file: FileHandle,
+  work: (file: FileHandle) => Promise<Value>,
+): Promise<Value> {
+  try {
+    return await work(file);
+  } finally {
+    await file.close();
+  }
 }
 
 /** Undefined if `work` fails with one of these codes. */
