@@ -18,7 +18,13 @@ export function installedCommand(name: string, version: string, ...peers: string
   // A script of the package puts the program for this machine in its place.
   const manifest = { private: true, allowScripts: { [name]: true } };
   writeFileSync(path.join(place, 'package.json'), JSON.stringify(manifest));
-  const parameters = ['install', '--ignore-scripts=false', ...quiet, `${name}@${version}`, ...peers];
+  const parameters = [
+    'install',
+    '--ignore-scripts=false',
+    ...quiet,
+    `${name}@${version}`,
+    ...peers,
+  ];
   execFileSync('npm', parameters, { cwd: place, stdio: ['ignore', 'ignore', 'inherit'] });
   return command;
 }

@@ -158,7 +158,9 @@ test('the page about security has every option of every mode, every flag of the 
     const flag = value.isSecret ? variableOf(name) : flagOf(name);
     assert.ok(page.includes(`\`${flag}\``), flag);
   }
-  const sources = globSync('src/{server,http,transport,net}/**/*.ts', { cwd: root }).map(read).join('');
+  const sources = globSync('src/{server,http,transport,net}/**/*.ts', { cwd: root })
+    .map(read)
+    .join('');
   const events = [...rowsOf(section(page, '## Changes while the nodes run')).keys()];
   assert.ok(events.length > 5, 'the page has events');
   for (const event of events) assert.ok(sources.includes(`'${event}'`), event);

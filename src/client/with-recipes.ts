@@ -10,8 +10,8 @@ export type * from '../recipes/shared-types.ts';
 export type * from './api.ts';
 export { type ErrorCode, isKommanderError, KommanderError } from './index.ts';
 export type { RemoteService } from './services/api.ts';
-export { createToken, type TokenOptions } from './services/tokens.ts';
 export type { RemoteItem } from './services/stream-api.ts';
+export { createToken, type TokenOptions } from './services/tokens.ts';
 
 /**
  * A client of the cluster at `urls`. Keep it: it learns where the leaders are.

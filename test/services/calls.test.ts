@@ -71,7 +71,8 @@ test('bad input is refused without effect', async () => {
 test('even a token with full access reaches only what is public', async () => {
   const unknown = { code: 'ROUTE_NOT_FOUND', mayHaveCommitted: false };
   // @ts-expect-error It is not public.
-  await assert.rejects(remote.reset('hamlet'), { ...unknown, message: /it has offer, book, / });
+  const reset = remote.reset as (show: string) => Promise<unknown>;
+  await assert.rejects(reset('hamlet'), { ...unknown, message: /it has offer, book, / });
   for (const name of ['shops', 'hidden'])
     await assert.rejects(ports.client().service<typeof shop>(name).free('hamlet'), {
       ...unknown,

@@ -88,8 +88,10 @@ test('three processes that serve a file', async (t) => {
             const expected = (counts[at] ?? 0) + 1;
             // Among the calls are some that a group leaves out, and some with keys of their own.
             if (at === 0)
-              await assert.rejects(service.book({ show, seats: 13 }), ({ code }) =>
-                ['PERMISSION_DENIED', 'OUTCOME_UNKNOWN'].includes(code),
+              await assert.rejects(
+                service.book({ show, seats: 13 }),
+                ({ code }: { code: string }) =>
+                  ['PERMISSION_DENIED', 'OUTCOME_UNKNOWN'].includes(code),
               );
             const options = at === 1 ? { idempotencyKey: `order${expected}` } : {};
             assert.equal(await service.offer({ show, seats: 1 }, options), expected);

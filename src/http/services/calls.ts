@@ -87,7 +87,7 @@ async function runOperation(
     return await writeGroup(service, caller, group);
   }
   checkFields(fields, callRules, 'service');
-  const operation = fields as object as ServiceOperation;
+  const operation = fields as Partial<ServiceOperation>;
   const { name = '', input = '', consistency, maxStalenessMs } = operation;
   const admitted = await admitCall(service, caller, { name, given: givenIn(input) });
   const isQuery = admitted.method.kind === 'queries';

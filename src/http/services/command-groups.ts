@@ -95,7 +95,9 @@ export async function writeGroup(
     time,
   };
   const begun = group.calls.map((call) => prepare(writing, call));
-  const prepared = (begun.some(isThenable) ? await Promise.all(begun) : begun) as Prepared[];
+  const prepared = begun.some(isThenable)
+    ? await Promise.all(begun.map(async (each) => await each))
+    : (begun as Prepared[]);
   const entries: ProposalInput[] = [];
   let written = `${caller.id ?? ''}\n`;
   for (const [at, [name, input]] of group.calls.entries()) {
