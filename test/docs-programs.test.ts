@@ -83,7 +83,7 @@ for (const guide of pages) {
   }
 }
 
-test('the service of the first guide serves from three processes, survives a kill, and ends in order under load', async () => {
+test('the service of the first guide serves from three processes, survives a kill, and ends in order under load (slow)', async () => {
   await inDirectory(async (directory) => {
     const ports = await freePorts(6);
     const moved = (text: string): string =>
