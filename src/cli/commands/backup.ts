@@ -13,6 +13,7 @@ import { checkDirectory } from '../../net/index.ts';
 import type { Listing, Place } from '../../offline/index.ts';
 import { backupAccessOf, backupAccessTable } from '../../server/options/backup.ts';
 import { memberItems } from '../../server/options/discovery.ts';
+import { developmentId, usualListen } from '../../server/options/machines.ts';
 import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import { variableOf } from '../../server/options/table.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -208,7 +209,7 @@ async function runRestore(
   command: Command,
 ): Promise<void> {
   const flags = isAlone(given)
-    ? { ...given, nodeId: 'local', members: 'local=127.0.0.1:8001' }
+    ? { ...given, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
     : given;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, data } = options;

@@ -6,7 +6,7 @@ import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
 /** Where a node listens that neither its options nor the list of members place. */
 export const usualListen = '127.0.0.1:8001';
 /** As `openNode` calls a node without an id, so that both can open its directory. */
-const developmentId = 'local';
+export const developmentId = 'local';
 const origin = 'the default for development';
 const clusterNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
 const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];
