@@ -52,7 +52,7 @@ registerHooks({
   },
 });
 const { nodeOf } = await import('../src/node/node.ts');
-const { openHost } = await import('../src/node/opening.ts');
+const { openLayers } = await import('../src/node/opening.ts');
 
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 metrics.setGlobalMeterProvider(new MeterProvider({ readers: [new PulledMetrics()] }));
@@ -68,7 +68,7 @@ const hosts = await Promise.all(
       discovery: staticDiscovery(members),
     };
     const stateMachine = () => ({ apply() {}, snapshot: () => new Uint8Array(1), restore() {} });
-    return openHost({ nodeId, listen, members, partitions, stateMachine, ...adapters }, nodeOf);
+    return openLayers({ nodeId, listen, members, partitions, stateMachine, ...adapters }, nodeOf);
   }),
 );
 const nodes = hosts.map(nodeOf);

@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { prometheusName, underscored } from '../src/http/operators/metrics/names.ts';
-import { metricTable } from '../src/node/services/metrics/table.ts';
+import { metricTable } from '../src/node/api/metrics/table.ts';
 import { fail, root } from './bootstrap.mjs';
 
 export const metricsPage = 'docs/reference/metrics.md';

@@ -9,13 +9,13 @@ export {
   FreeKommanderError as KommanderError,
   isKommanderError,
 } from './base/errors.ts';
+export { findingsMetric } from './node/api/metrics/collecting.ts';
+export { hashOfKey } from './node/api/routing/route.ts';
 export {
   type CrashReport as EvidenceBundle,
   type CrashReportFailure as EvidenceFailure,
   parseCrashReport as parseEvidence,
 } from './node/replica/crash-reports/crash-report-file.ts';
-export { findingsMetric } from './node/services/metrics/collecting.ts';
-export { hashOfKey } from './node/services/routing/route.ts';
 export type { BackupStatus } from './node/shared/api/backup.ts';
 export type {
   BalanceReport,

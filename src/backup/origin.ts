@@ -1,4 +1,4 @@
-// What a continuous backup needs of the node that ships it. `node/services/backup` provides it.
+// What a continuous backup needs of the node that ships it. `node/api/backup` provides it.
 
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Clock, Timestamp } from '../ports/clock.ts';

@@ -4,7 +4,7 @@
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { newContext } from '../recipes/calls/context.ts';
 import { followingLink, type RemoteLink } from '../recipes/calls/following.ts';
-import { type Call, jsonTextOf } from '../recipes/operation.ts';
+import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
 import {
   type Listed,
@@ -147,7 +147,7 @@ interface Outcome {
 function requestOf(json: string, terms: Terms): Request<Outcome> {
   const operation = (ageMs: number): RecipeOperation => ({
     op: 'recipe',
-    call: JSON.parse(json) as Call,
+    call: JSON.parse(json) as OperationCall,
     ...terms,
     ageMs: terms.idempotencyKey === undefined ? undefined : ageMs,
   });

@@ -13,7 +13,7 @@ export class Refusal extends Error {
   }
 }
 
-interface Call {
+interface RequestOptions {
   /** With a body, the request is a POST. */
   readonly body?: object;
   readonly signal: AbortSignal;
@@ -22,7 +22,7 @@ interface Call {
 export const tokenKey = 'kommander-token';
 
 /** @throws Refusal, or what `fetch` throws */
-export async function send(path: string, { body, signal }: Call): Promise<Response> {
+export async function send(path: string, { body, signal }: RequestOptions): Promise<Response> {
   const token = sessionStorage.getItem(tokenKey);
   const response = await fetch(`v1/${path}`, {
     signal,
@@ -45,7 +45,7 @@ export async function send(path: string, { body, signal }: Call): Promise<Respon
 }
 
 /** The JSON of an answer. What was undefined on the node, and sent as null, is undefined again. */
-export async function ask<Json>(path: string, call: Call): Promise<Json> {
+export async function ask<Json>(path: string, call: RequestOptions): Promise<Json> {
   const json: unknown = await (await send(path, call)).json();
   // A reviver would be called for each of the many values, at several times the cost.
   const objects = [json as Record<string, unknown>];

@@ -8,6 +8,7 @@ import { seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
+import { apiTopics, newApi, noteUnwatched, sendAllGathered } from './api/index.ts';
 import type { FirstState } from './control/index.ts';
 import {
   applySystemEntry,
@@ -22,7 +23,7 @@ import {
   storedStarts,
 } from './control/index.ts';
 import { failNode, refuseNode } from './failing.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { machineMaker } from './machines.ts';
 import type { Peers } from './peers/index.ts';
 import {
@@ -54,7 +55,6 @@ import {
   storedPromises,
   storeMeta,
 } from './replica/index.ts';
-import { newServices, noteUnwatched, sendAllGathered, serviceTopics } from './services/index.ts';
 import type { EventHub, NodeListeners, NodeSettings, Shared } from './shared/index.ts';
 import {
   decodeNumber,
@@ -74,18 +74,18 @@ import {
   writeMark,
 } from './shared/index.ts';
 
-export async function buildHost(
+export async function buildLayers(
   presence: Presence,
   wal: Wal,
   known: {
     readonly first: FirstState;
     readonly contents: WalContents;
     readonly trace: CoreTrace | undefined;
-    readonly processHold: Timer | undefined;
+    readonly keepAlive: Timer | undefined;
   },
-): Promise<Host> {
+): Promise<Layers> {
   const { settings, transport, discovery } = presence;
-  const { first, contents, trace, processHold } = known;
+  const { first, contents, trace, keepAlive } = known;
   const { genesis, roster } = first;
   const map = storedMap(genesis, contents.meta);
   const refusal = renamingRefusal(settings, map);
@@ -141,7 +141,7 @@ export async function buildHost(
     events,
     ...newTelemetry(),
     warnedOptions: new Set(),
-    failNode: (error) => failNode(host, error),
+    failNode: (error) => failNode(layers, error),
   };
   const peers: Peers = newPeers(shared, {
     transport,
@@ -159,7 +159,7 @@ export async function buildHost(
     releases,
     starts: storedStarts(contents.meta),
   });
-  const { machineFor, canSplit } = machineMaker(() => host);
+  const { machineFor, canSplit } = machineMaker(() => layers);
   const replicas: Replicas = newReplicas(
     shared,
     {
@@ -178,10 +178,10 @@ export async function buildHost(
         trace,
         applySystemEntry: (partition, entry, type) =>
           applySystemEntry(control, partition, entry, type),
-        onTurn: () => sendAllGathered(services),
+        onTurn: () => sendAllGathered(api),
         onTermBegun: (partition) => proposeGenesis(control, partition),
         onSystemLagging: () => followMap(control),
-        onUnwatched: (partition) => noteUnwatched(services, partition),
+        onUnwatched: (partition) => noteUnwatched(api, partition),
       },
     },
     storedSpaces(contents.meta),
@@ -191,30 +191,30 @@ export async function buildHost(
     replicas,
     ownStart,
     canSplit,
-    refuseNode: (error) => refuseNode(host, error),
+    refuseNode: (error) => refuseNode(layers, error),
   });
-  const services = newServices(shared, control);
-  const host: Host = {
+  const api = newApi(shared, control);
+  const layers: Layers = {
     ...shared,
     peers,
     replicas,
     control,
-    services,
+    api,
     discovery,
     replays,
     stopTimer: () => {},
-    processHold,
+    keepAlive,
     closing: undefined,
   };
   answerTopics(peers, replicas, replicaTopics);
   answerTopics(peers, control, controlTopics);
-  answerTopics(peers, services, serviceTopics);
+  answerTopics(peers, api, apiTopics);
   const { skips, stops } = storedSkips(contents.meta);
   addSkips(replicas, skips);
   for (const { partition } of stored) openStoredPartition(replicas, partition);
-  noteRetired(host.replicas);
+  noteRetired(layers.replicas);
   loadStops(replicas, stops);
-  return host;
+  return layers;
 }
 
 /** The highest timestamp in the stored snapshots. */

@@ -6,7 +6,7 @@ import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import { isForOperators } from '../typed/service/answering.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { isGettingReplicas } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
@@ -25,15 +25,15 @@ import {
 import type { KommanderNode, NodeSettings } from './shared/index.ts';
 import { jsonOf } from './shared/index.ts';
 
-/** @param node the public interface of `host` */
-export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
+/** @param node the public interface of `layers` */
+export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
   return {
-    entryBytesMax: host.settings.entryBytesMax,
+    entryBytesMax: layers.settings.entryBytesMax,
     statusJson: () => JSON.stringify(node.status()),
-    isReady: () => isReady(host),
+    isReady: () => isReady(layers),
     async propose(call) {
       const { partitionId, type, data, signal } = call;
-      checkAccepted(partitionOf(host.replicas, partitionId), call);
+      checkAccepted(partitionOf(layers.replicas, partitionId), call);
       const options = signal === undefined ? {} : { signal };
       const commit = await node.replicate(partitionId, type, data, options);
       const { index, term, timestamp, result } = commit;
@@ -41,21 +41,21 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     },
     async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
       if (isForOperators(query)) throw refused('query', undefined);
-      const read = checkedRead(host.replicas, {
+      const read = checkedRead(layers.replicas, {
         consistency,
         maxStalenessMs,
         ...(signal && { signal }),
       });
-      const rangeVersion = routedVersion(host.replicas, partitionId);
-      const partition = partitionOf(host.replicas, partitionId);
-      const ask = defersToLeader(host.replicas, partition) ? queryThere : queryHere;
-      return ask(host.replicas, partition, { ...read, rangeVersion }, query);
+      const rangeVersion = routedVersion(layers.replicas, partitionId);
+      const partition = partitionOf(layers.replicas, partitionId);
+      const ask = defersToLeader(layers.replicas, partition) ? queryThere : queryHere;
+      return ask(layers.replicas, partition, { ...read, rangeVersion }, query);
     },
     members: () => node.status().roster,
     leaderOf(partitionId) {
-      const partition = partitionOf(host.replicas, partitionId);
-      const leader = leaderNode(host.replicas, partition);
-      if (leader === undefined) throw noLeader(host.replicas, partition);
+      const partition = partitionOf(layers.replicas, partitionId);
+      const leader = leaderNode(layers.replicas, partition);
+      if (leader === undefined) throw noLeader(layers.replicas, partition);
       return leader;
     },
     changeMembership: ({ partitionId, changes, signal }) =>
@@ -64,11 +64,15 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
 }
 
 /** A machine is given up by a deployment without it, which must not halt for want of health. */
-function isReady(host: Host): boolean {
-  if (host.node.state !== 'running' || isGettingReplicas(host.peers) || host.replicas.lag.isOutdone)
+function isReady(layers: Layers): boolean {
+  if (
+    layers.node.state !== 'running' ||
+    isGettingReplicas(layers.peers) ||
+    layers.replicas.lag.isOutdone
+  )
     return false;
-  return [...host.replicas.partitions.values()].every(
-    ({ id, stopped }) => stopped === undefined || lacksMachine(host.replicas, id),
+  return [...layers.replicas.partitions.values()].every(
+    ({ id, stopped }) => stopped === undefined || lacksMachine(layers.replicas, id),
   );
 }
 

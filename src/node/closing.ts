@@ -4,7 +4,8 @@
 
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
-import type { Host } from './host.ts';
+import { flushBackup, leaveProviders, sendAllGathered, stopShipper } from './api/index.ts';
+import type { Layers } from './layers.ts';
 import { closeStores } from './own-stores.ts';
 import { endPauses, failCalls } from './peers/index.ts';
 import { storeMachines } from './replays.ts';
@@ -21,89 +22,88 @@ import {
   partitionOf,
   until,
 } from './replica/index.ts';
-import { flushBackup, leaveProviders, sendAllGathered, stopShipper } from './services/index.ts';
 import { enterState } from './shared/index.ts';
 
 /** The time limit of each step: accepted writes, snapshots, state machines, the disk, the store. */
 const drainMsMax = 2_000;
 
 /** Idempotent: further calls wait for the first one. */
-export function closeHost(host: Host): Promise<void> {
-  host.closing ??= close(host).finally(() => host.processHold?.cancel());
-  return host.closing;
+export function closeLayers(layers: Layers): Promise<void> {
+  layers.closing ??= close(layers).finally(() => layers.keepAlive?.cancel());
+  return layers.closing;
 }
 
-async function close(host: Host): Promise<void> {
+async function close(layers: Layers): Promise<void> {
   // Splits may add partitions while the node closes.
-  const partitions = (): Partition[] => [...host.replicas.partitions.values()];
-  const flushing = flushBackup(host.services);
-  if (flushing !== undefined) await within(host, flushing);
-  stopShipper(host.services);
-  sendAllGathered(host.services);
-  if (host.node.state !== 'failed') {
-    const exchanging = exchangeLastOutcomes(host.replicas);
-    enterState(host.node, 'closing');
+  const partitions = (): Partition[] => [...layers.replicas.partitions.values()];
+  const flushing = flushBackup(layers.api);
+  if (flushing !== undefined) await within(layers, flushing);
+  stopShipper(layers.api);
+  sendAllGathered(layers.api);
+  if (layers.node.state !== 'failed') {
+    const exchanging = exchangeLastOutcomes(layers.replicas);
+    enterState(layers.node, 'closing');
     // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would
     // never become empty.
-    await handLeadershipOver(host.replicas, partitions());
+    await handLeadershipOver(layers.replicas, partitions());
     await until(
-      host.replicas,
+      layers.replicas,
       drainMsMax,
       () =>
-        host.node.failure !== undefined ||
-        ([...host.peers.calls.values()].every(({ wait }) => !wait.mayTakeEffect) &&
+        layers.node.failure !== undefined ||
+        ([...layers.peers.calls.values()].every(({ wait }) => !wait.mayTakeEffect) &&
           partitions().every((p) => p.proposals.entries === 0)),
     );
     if (exchanging !== undefined) await exchanging;
   }
   const drained = Promise.withResolvers<void>();
-  if (host.node.state === 'closing') await within(host, storeMachines(host, drained.promise));
+  if (layers.node.state === 'closing') await within(layers, storeMachines(layers, drained.promise));
   // After this, the caller may close what the state machines use, so no more entries are applied.
-  host.node.isDrained = true;
+  layers.node.isDrained = true;
   drained.resolve();
   await until(
-    host.replicas,
+    layers.replicas,
     drainMsMax,
     () => !partitions().some((partition) => isApplierBusy(partition.applying)),
   );
-  await within(host, endSnapshots(host.replicas));
-  await within(host, drainWriter(host.replicas));
-  host.stopTimer();
-  leaveProviders(host.services);
+  await within(layers, endSnapshots(layers.replicas));
+  await within(layers, drainWriter(layers.replicas));
+  layers.stopTimer();
+  leaveProviders(layers.api);
   const closed = new KommanderError('the node was closed; a write may still commit elsewhere', {
     code: 'NODE_CLOSED',
-    details: { nodeId: host.settings.nodeId },
+    details: { nodeId: layers.settings.nodeId },
   });
   const unwritten = new KommanderError('the node was closed; the call had no effect', {
     code: 'NODE_CLOSED',
-    details: { nodeId: host.settings.nodeId },
+    details: { nodeId: layers.settings.nodeId },
     mayHaveCommitted: false,
   });
   // A failed node stays silent, although it has answered calls of its peers since the failure.
-  if (host.node.failure !== undefined) host.peers.outbox.clear();
-  for (const partition of partitions()) failCallers(host.replicas, partition, closed, unwritten);
-  failCalls(host.peers);
-  endPauses(host.peers);
-  enterState(host.node, 'closed');
-  dropQueuedRequests(host.replicas);
-  await closeAdapters(host);
+  if (layers.node.failure !== undefined) layers.peers.outbox.clear();
+  for (const partition of partitions()) failCallers(layers.replicas, partition, closed, unwritten);
+  failCalls(layers.peers);
+  endPauses(layers.peers);
+  enterState(layers.node, 'closed');
+  dropQueuedRequests(layers.replicas);
+  await closeAdapters(layers);
 }
 
 /** Lets the operator's tool find the entry at which a start has failed. */
-export async function storeStops(host: Host): Promise<void> {
-  const { replicas } = host;
+export async function storeStops(layers: Layers): Promise<void> {
+  const { replicas } = layers;
   if (replicas.skips.stops.size === 0) return;
-  host.node.isDrained = true;
-  await within(host, enqueueCommit(replicas, partitionOf(replicas, 0)));
+  layers.node.isDrained = true;
+  await within(layers, enqueueCommit(replicas, partitionOf(replicas, 0)));
 }
 
 /** Closes discovery, transport and store, even if one of them fails. @throws the first error */
-async function closeAdapters(host: Host): Promise<void> {
+async function closeAdapters(layers: Layers): Promise<void> {
   const outcomes = await Promise.allSettled([
-    closeOf(host.discovery),
-    closeOf(host.peers.transport),
-    closeStore(host),
-    within(host, closeStores(host.settings.storeHome)),
+    closeOf(layers.discovery),
+    closeOf(layers.peers.transport),
+    closeStore(layers),
+    within(layers, closeStores(layers.settings.storeHome)),
   ]);
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
 }
@@ -113,8 +113,8 @@ async function closeOf(closable: { close(): Promise<void> }): Promise<void> {
   await closable.close();
 }
 
-async function closeStore(host: Host): Promise<void> {
-  if (await within(host, closeOf(host.replicas.wal))) return;
+async function closeStore(layers: Layers): Promise<void> {
+  if (await within(layers, closeOf(layers.replicas.wal))) return;
   throw new KommanderError(
     `the store did not close within ${drainMsMax} ms because its disk does not respond; end the process to release the store`,
     { code: 'WAL_FAILED', details: { timeoutMs: drainMsMax } },
@@ -122,10 +122,10 @@ async function closeStore(host: Host): Promise<void> {
 }
 
 /** Waits at most `drainMsMax` for `work`, and throws its error. @returns whether it finished */
-async function within(host: Host, work: Promise<void>): Promise<boolean> {
+async function within(layers: Layers, work: Promise<void>): Promise<boolean> {
   let timer: Timer | undefined;
   const isOver = new Promise<boolean>((resolve) => {
-    timer = host.settings.clock.setTimer(drainMsMax, () => resolve(false));
+    timer = layers.settings.clock.setTimer(drainMsMax, () => resolve(false));
   });
   try {
     return await Promise.race([work.then(() => true), isOver]);

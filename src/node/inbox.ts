@@ -7,7 +7,7 @@ import { KommanderError } from '../base/errors.ts';
 import { isClusterRecovered } from '../base/recovered.ts';
 import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
 import { followMap, handleGenesis, lookUp, noteFrameTime, sendGossip } from './control/index.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import {
   handleCall,
   handleCallResponse,
@@ -17,15 +17,15 @@ import {
 } from './peers/index.ts';
 import { handlePulse, losePeer, receiveForPartition } from './replica/index.ts';
 
-export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
-  if (host.node.state === 'closed' || host.node.state === 'failed') return;
-  noteFrameTime(host.control, from, frame);
-  noteHeard(host.peers, from);
+export function receiveFrame(layers: Layers, from: NodeId, frame: Frame): void {
+  if (layers.node.state === 'closed' || layers.node.state === 'failed') return;
+  noteFrameTime(layers.control, from, frame);
+  noteHeard(layers.peers, from);
   for (const item of frame.items) {
     try {
-      receiveItem(host, from, item);
+      receiveItem(layers, from, item);
     } catch (error) {
-      handleItemError(host, from, item, error);
+      handleItemError(layers, from, item, error);
     }
   }
 }
@@ -34,61 +34,61 @@ export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
  * Handles an error caused by an item. Malformed bytes are the peer's fault and are only logged;
  * every other error is a bug of this node and stops the replica.
  */
-function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unknown): void {
+function handleItemError(layers: Layers, from: NodeId, item: FrameItem, error: unknown): void {
   const partition =
-    'partitionId' in item ? host.replicas.partitions.get(item.partitionId) : undefined;
+    'partitionId' in item ? layers.replicas.partitions.get(item.partitionId) : undefined;
   if (!(error instanceof MalformedBytesError) && partition !== undefined) {
-    host.replicas.loop.stopPartition(partition, error);
+    layers.replicas.loop.stopPartition(partition, error);
     return;
   }
   const { kind } = item;
-  host.observe({ level: 'warn', name: 'item-refused', fields: { from, kind, error } });
+  layers.observe({ level: 'warn', name: 'item-refused', fields: { from, kind, error } });
 }
 
-function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
+function receiveItem(layers: Layers, from: NodeId, item: FrameItem): void {
   if (item.kind === 'genesis') {
-    handleGenesis(host.control, from, item);
-    followMap(host.control);
+    handleGenesis(layers.control, from, item);
+    followMap(layers.control);
     return;
   }
   // Knowing the cluster id is not enough: only members are accepted.
-  const peer = host.peers.table.get(from);
+  const peer = layers.peers.table.get(from);
   if (peer === undefined || peer.unknownDirectory !== undefined) return;
-  if (!host.cluster.genesis.isComplete) return;
-  if (item.kind === 'call') void handleCall(host.peers, from, item);
-  else if (item.kind === 'callResponse') handleCallResponse(host.peers, from, item);
-  else if (item.kind === 'pulse') handlePulse(host.replicas, from, item);
-  else receiveForPartition(host.replicas, from, item);
+  if (!layers.cluster.genesis.isComplete) return;
+  if (item.kind === 'call') void handleCall(layers.peers, from, item);
+  else if (item.kind === 'callResponse') handleCallResponse(layers.peers, from, item);
+  else if (item.kind === 'pulse') handlePulse(layers.replicas, from, item);
+  else receiveForPartition(layers.replicas, from, item);
 }
 
 /**
  * Handles the refusal of a connection by a peer. Two processes with the same identity could vote
  * twice, so the process that learns of the other one stops.
  */
-export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
-  if (host.node.state === 'closing') return;
-  const endpoint = host.peers.table.get(peer)?.endpoint;
+export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError): void {
+  if (layers.node.state === 'closing') return;
+  const endpoint = layers.peers.table.get(peer)?.endpoint;
   // A refusal names only the cluster id, which another cluster may share. The peer's genesis record
   // tells which cluster was recovered.
-  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host.control, endpoint);
+  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(layers.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
-  const { nodeId } = host.settings;
+  const { nodeId } = layers.settings;
   const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;
-  host.failNode(
+  layers.failNode(
     new KommanderError(message, { code: 'NODE_COPIED', details: { nodeId, peer }, cause: error }),
   );
 }
 
 /** Handles a new or a lost connection. */
-export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): void {
-  if (host.node.state === 'closed' || host.node.state === 'failed') return;
+export function noteReachable(layers: Layers, peer: NodeId, isReachable: boolean): void {
+  if (layers.node.state === 'closed' || layers.node.state === 'failed') return;
   if (isReachable) {
-    if (!tryNoteConnected(host.peers, peer)) return;
-    host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
-    sendGossip(host.control, peer);
+    if (!tryNoteConnected(layers.peers, peer)) return;
+    layers.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
+    sendGossip(layers.control, peer);
     return;
   }
-  if (!isConnected(host.peers, peer)) return;
-  host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
-  losePeer(host.replicas, peer);
+  if (!isConnected(layers.peers, peer)) return;
+  layers.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
+  losePeer(layers.replicas, peer);
 }

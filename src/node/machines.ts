@@ -7,11 +7,11 @@ import type { MachineFactory, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ApplyBug } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
+import { noteBug } from './api/index.ts';
 import { systemMachine } from './control/index.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { isTemporary } from './own-stores.ts';
 import { checkCopyFits, MachineWatch, missingMethods, spaceHere } from './replica/index.ts';
-import { noteBug } from './services/index.ts';
 import type { NodeSettings } from './shared/index.ts';
 import { factoryOf, nameOfMachine } from './shared/index.ts';
 
@@ -24,19 +24,19 @@ interface MachineMaker {
   readonly canSplit: (name: string) => Promise<boolean>;
 }
 
-/** What a host needs of the application's machines. */
-export function machineMaker(hostOf: () => Host): MachineMaker {
+/** What a node needs of the application's machines. */
+export function machineMaker(layersOf: () => Layers): MachineMaker {
   /** Made on trial for the next new partition, which gets it: a machine may have opened files. */
   let trial: (Order & { readonly machine: StateMachine | undefined }) | undefined;
   const create = (order: Order): StateMachine | undefined => {
-    const { settings, services } = hostOf();
+    const { settings, api } = layersOf();
     if (trial?.partitionId === order.partitionId && trial.factory === order.factory)
       return trial.machine;
-    return applicationMachine(settings, order, (bug) => noteBug(services, bug));
+    return applicationMachine(settings, order, (bug) => noteBug(api, bug));
   };
   return {
     machineFor(partitionId) {
-      const { control, settings, cluster, replicas } = hostOf();
+      const { control, settings, cluster, replicas } = layersOf();
       if (partitionId === 0) return systemMachine(control);
       const factory = factoryOf(settings, cluster.map, spaceHere(replicas, partitionId));
       const machine = create({ partitionId, factory });
@@ -44,7 +44,7 @@ export function machineMaker(hostOf: () => Host): MachineMaker {
       return machine;
     },
     async canSplit(name) {
-      const { settings, cluster, replicas } = hostOf();
+      const { settings, cluster, replicas } = layersOf();
       const factory: Prepared | undefined = settings.machines.get(name);
       const order = { partitionId: cluster.map.nextPartitionId, factory };
       await factory?.[prepareKey]?.(order.partitionId);

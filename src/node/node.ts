@@ -8,7 +8,32 @@ import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
-import { closeHost } from './closing.ts';
+import type { Owner } from './api/index.ts';
+import {
+  awaitEntry,
+  backUp,
+  diagnosisMethods,
+  eventMethods,
+  feedOf,
+  keysByMachine,
+  liveOf,
+  machineMethods,
+  metricsOf,
+  query,
+  queryReplica,
+  rebuild,
+  requireVersion,
+  routeAt,
+  routeOf,
+  sendGathered,
+  serviceHandle,
+  ticketMethods,
+  timeMethods,
+  upgradeStatus,
+  verify,
+  writeOnce,
+} from './api/index.ts';
+import { closeLayers } from './closing.ts';
 import {
   awaitPlaced,
   balanceMethods,
@@ -19,8 +44,8 @@ import {
   readmissionResult,
   setMembers,
 } from './control/index.ts';
-import type { Host } from './host.ts';
-import { openHost } from './opening.ts';
+import type { Layers } from './layers.ts';
+import { openLayers } from './opening.ts';
 import type { Partition, WriteArguments } from './replica/index.ts';
 import {
   awaitSwitch,
@@ -52,31 +77,6 @@ import {
   transferThere,
   writeHere,
 } from './replica/index.ts';
-import type { Owner } from './services/index.ts';
-import {
-  awaitEntry,
-  backUp,
-  diagnosisMethods,
-  eventMethods,
-  feedOf,
-  keysByMachine,
-  liveOf,
-  machineMethods,
-  metricsOf,
-  query,
-  queryReplica,
-  rebuild,
-  requireVersion,
-  routeAt,
-  routeOf,
-  sendGathered,
-  serviceHandle,
-  ticketMethods,
-  timeMethods,
-  upgradeStatus,
-  verify,
-  writeOnce,
-} from './services/index.ts';
 import type {
   CommitResult,
   KommanderNode,
@@ -104,27 +104,27 @@ const setMembersMsMax = 600_000;
 
 /** Opens a node in this thread. The public function is in `start/open.ts`. */
 export async function openNode(options: NodeOptions): Promise<KommanderNode> {
-  return nodeOf(await openHost(options, nodeOf));
+  return nodeOf(await openLayers(options, nodeOf));
 }
 
-/** The public interface of an open host. */
-export function nodeOf(host: Host): KommanderNode {
-  const byId = partitionMethods(host.control);
+/** The public interface of an open node. */
+export function nodeOf(layers: Layers): KommanderNode {
+  const byId = partitionMethods(layers.control);
   const close = (): Promise<void> =>
-    closeHost(host).finally(() => {
+    closeLayers(layers).finally(() => {
       for (const listener of owner.onClose) listener();
     });
   const node: KommanderNode = {
-    nodeId: host.settings.nodeId,
+    nodeId: layers.settings.nodeId,
     ...byId,
-    ...machineMethods(() => owner, host.settings, {
+    ...machineMethods(() => owner, layers.settings, {
       ...byId,
-      route: (key) => routeOf(host.services, key),
+      route: (key) => routeOf(layers.api, key),
     }),
-    ...balanceMethods(host.control),
-    ...diagnosisMethods(host.services),
-    ...ticketMethods(host.services),
-    ...timeMethods(host.peers),
+    ...balanceMethods(layers.control),
+    ...diagnosisMethods(layers.api),
+    ...ticketMethods(layers.api),
+    ...timeMethods(layers.peers),
     ...eventMethods(() => owner),
     replicate: ((
       partitionId: PartitionId,
@@ -132,199 +132,221 @@ export function nodeOf(host: Host): KommanderNode {
       second?: WriteArguments[1],
       third?: WriteArguments[2],
     ) => {
-      const probe = writeProbe(host);
+      const probe = writeProbe(layers);
       // This avoids `rejecting`, whose closure would cost every write an allocation.
       try {
-        const write = checkedWrite(host.replicas, first, second, third);
+        const write = checkedWrite(layers.replicas, first, second, third);
         write.trace = probe.trace;
         write.trace?.routed(partitionId);
-        const partition = namedPartition(host, partitionId, write.key);
-        checkRoom(host.replicas, partition, write);
+        const partition = namedPartition(layers, partitionId, write.key);
+        checkRoom(layers.replicas, partition, write);
         if (write.once === undefined) {
-          sendGathered(host.services, partitionId);
+          sendGathered(layers.api, partitionId);
           return writeHere(
-            host.replicas,
+            layers.replicas,
             partition,
             write,
-            routedVersion(host.replicas, partitionId),
+            routedVersion(layers.replicas, partitionId),
             probe,
           );
         }
-        const hash = write.key === undefined ? undefined : hashBeside(host, partitionId, write.key);
-        return writeOnce(host.services, write, { partitionId, hash }, probe);
+        const hash =
+          write.key === undefined ? undefined : hashBeside(layers, partitionId, write.key);
+        return writeOnce(layers.api, write, { partitionId, hash }, probe);
       } catch (error) {
         probe.fail(error);
         return rejection(error);
       }
     }) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
-      waiting<CommitResult>(host, partitionId, options, (partition, wait, checked) => {
-        warnOfCheckpointOptions(host, checked);
-        sendGathered(host.services, partitionId);
-        submitProposal(host.replicas, partition, checkpointProposal(wait, checked.forward ?? true));
+      waiting<CommitResult>(layers, partitionId, options, (partition, wait, checked) => {
+        warnOfCheckpointOptions(layers, checked);
+        sendGathered(layers.api, partitionId);
+        submitProposal(
+          layers.replicas,
+          partition,
+          checkpointProposal(wait, checked.forward ?? true),
+        );
       }),
-    entries: (partitionId, options) => feedOf(host.services, partitionId, options),
+    entries: (partitionId, options) => feedOf(layers.api, partitionId, options),
     retain: (partitionId, fromIndex, owner) => {
-      checkOpen(host.replicas);
-      return holdLog(host.replicas, partitionOf(host.replicas, partitionId), { fromIndex, owner });
+      checkOpen(layers.replicas);
+      return holdLog(layers.replicas, partitionOf(layers.replicas, partitionId), {
+        fromIndex,
+        owner,
+      });
     },
-    isLeader: (partitionId) => isLeading(host.replicas, partitionOf(host.replicas, partitionId)),
+    isLeader: (partitionId) =>
+      isLeading(layers.replicas, partitionOf(layers.replicas, partitionId)),
     leaderOf: (partitionId) => {
-      const partition = partitionOf(host.replicas, partitionId);
+      const partition = partitionOf(layers.replicas, partitionId);
       const found =
-        hasReplica(partition) || host.node.state !== 'running'
+        hasReplica(partition) || layers.node.state !== 'running'
           ? undefined
           : partition.leadership.found;
-      return found ?? leaderNode(host.replicas, partition);
+      return found ?? leaderNode(layers.replicas, partition);
     },
     waitForLeader: (partitionId, options) =>
-      waiting(host, partitionId, options, (partition, wait) =>
-        submitLeaderWait(host.replicas, partition, wait),
+      waiting(layers, partitionId, options, (partition, wait) =>
+        submitLeaderWait(layers.replicas, partition, wait),
       ),
     read: (partitionId, options) =>
       rejecting(() => {
-        const read = checkedRead(host.replicas, options);
-        const partition = namedPartition(host, partitionId, options?.key);
-        return readHere(host.replicas, partition, read, routedVersion(host.replicas, partitionId));
+        const read = checkedRead(layers.replicas, options);
+        const partition = namedPartition(layers, partitionId, options?.key);
+        return readHere(
+          layers.replicas,
+          partition,
+          read,
+          routedVersion(layers.replicas, partitionId),
+        );
       }),
     query: (partitionId, request, options) =>
       options?.replica === undefined
-        ? query(host.services, () => partitionId, request, options)
-        : queryReplica(host.services, { partitionId, nodeId: options.replica }, request, options),
+        ? query(layers.api, () => partitionId, request, options)
+        : queryReplica(layers.api, { partitionId, nodeId: options.replica }, request, options),
     service: (machine) => serviceHandle(owner, machine, liveOf) as never,
     transferLeadership: async (partitionId, to, options) => {
-      const limits = limitsOf(host.replicas, checkedOptions(options), 3 * host.settings.electionMs);
-      checkOpen(host.replicas);
-      const partition = partitionOf(host.replicas, partitionId);
-      if (!isServedHere(host.replicas, partition))
-        return transferThere(host.replicas, partition, to, limits);
-      checkServing(host.replicas, partition);
-      await waited<NodeId>(limits, (wait) => submitTransfer(host.replicas, partition, to, wait));
+      const limits = limitsOf(
+        layers.replicas,
+        checkedOptions(options),
+        3 * layers.settings.electionMs,
+      );
+      checkOpen(layers.replicas);
+      const partition = partitionOf(layers.replicas, partitionId);
+      if (!isServedHere(layers.replicas, partition))
+        return transferThere(layers.replicas, partition, to, limits);
+      checkServing(layers.replicas, partition);
+      await waited<NodeId>(limits, (wait) => submitTransfer(layers.replicas, partition, to, wait));
     },
-    _readLog: (range) => host.replicas.wal.read(range),
+    _readLog: (range) => layers.replicas.wal.read(range),
     changeMembership: (partitionId, changes, options) =>
-      waiting<MembershipResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
-        submitProposal(
-          host.replicas,
-          partition,
-          membershipProposal(
-            host.replicas,
-            { changes, plannedAtIndex: undefined },
-            {
-              origin: { kind: 'membership', wait },
-              mayForward: forward,
-            },
+      waiting<MembershipResult>(
+        layers,
+        partitionId,
+        options,
+        (partition, wait, { forward = true }) =>
+          submitProposal(
+            layers.replicas,
+            partition,
+            membershipProposal(
+              layers.replicas,
+              { changes, plannedAtIndex: undefined },
+              {
+                origin: { kind: 'membership', wait },
+                mayForward: forward,
+              },
+            ),
           ),
-        ),
       ),
-    setMembers: (wanted, options) => changeMembers(host, wanted, options),
+    setMembers: (wanted, options) => changeMembers(layers, wanted, options),
     leave: async (options) => {
       const { timeoutMs = setMembersMsMax, signal } = checkedOptions(options);
       const limits = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-      await changeMembers(host, { [host.settings.nodeId]: 'removed' }, limits).catch(
+      await changeMembers(layers, { [layers.settings.nodeId]: 'removed' }, limits).catch(
         (error: unknown) => {
-          if (!hasLeft(host.control)) throw error;
+          if (!hasLeft(layers.control)) throw error;
         },
       );
-      await closeHost(host);
+      await closeLayers(layers);
     },
-    readmit: (nodeId, options) => readmit(host, nodeId, options),
+    readmit: (nodeId, options) => readmit(layers, nodeId, options),
     forgetLeader: (partitionId) => {
-      checkOpen(host.replicas);
-      const partition = partitionOf(host.replicas, partitionId);
+      checkOpen(layers.replicas);
+      const partition = partitionOf(layers.replicas, partitionId);
       if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
-      guard(host.replicas, partition, () => forgetLeader(partition.raft));
-      markDirty(host.replicas, partition);
+      guard(layers.replicas, partition, () => forgetLeader(partition.raft));
+      markDirty(layers.replicas, partition);
     },
-    verify: (partitionId, options) => verify(host.services, partitionId, options),
-    rebuild: (partitionId, options) => rebuild(host.services, partitionId, options),
-    backup: ({ signal } = {}) => backUp(host.services, signal),
-    partitionIds: () => partitionIdsOf(host.cluster.map),
-    status: (page) => statusOf(host, page),
-    upgradeStatus: (options) => upgradeStatus(host.services, options),
+    verify: (partitionId, options) => verify(layers.api, partitionId, options),
+    rebuild: (partitionId, options) => rebuild(layers.api, partitionId, options),
+    backup: ({ signal } = {}) => backUp(layers.api, signal),
+    partitionIds: () => partitionIdsOf(layers.cluster.map),
+    status: (page) => statusOf(layers, page),
+    upgradeStatus: (options) => upgradeStatus(layers.api, options),
     requireVersion: (partitionId, version, options) =>
-      requireVersion(host.services, { partitionId, version }, options),
-    metrics: () => metricsOf(host.services),
-    on: host.events.on,
-    off: host.events.off,
+      requireVersion(layers.api, { partitionId, version }, options),
+    metrics: () => metricsOf(layers.api),
+    on: layers.events.on,
+    off: layers.events.off,
     close,
     [Symbol.asyncDispose]: close,
   };
-  const machineOf: Owner['machineOf'] = (id) => partitionOf(host.replicas, id).machine;
+  const machineOf: Owner['machineOf'] = (id) => partitionOf(layers.replicas, id).machine;
   const owner: Owner = {
     node,
     machineOf,
-    isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
-    indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
-    timeMs: () => Math.floor(host.time.steady.wallMs()),
-    timing: { clock: host.settings.clock, attemptMs: host.settings.proposalTimeoutMs },
+    isMerged: (partitionId) => isMerged(layers.cluster.map, partitionId),
+    indexOf: (partitionId) => deliveredIndex(partitionOf(layers.replicas, partitionId)),
+    timeMs: () => Math.floor(layers.time.steady.wallMs()),
+    timing: { clock: layers.settings.clock, attemptMs: layers.settings.proposalTimeoutMs },
     onClose: new Set(),
-    metering: host,
-    awaitEntry: (...given) => awaitEntry(host.services, ...given),
-    awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
+    metering: layers,
+    awaitEntry: (...given) => awaitEntry(layers.api, ...given),
+    awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     keysOf: keysByMachine({
-      settings: host.settings,
-      map: () => host.cluster.map,
+      settings: layers.settings,
+      map: () => layers.cluster.map,
       machineOf,
-      routeAt: (hash) => routeAt(host.services, hash),
-      awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
+      routeAt: (hash) => routeAt(layers.api, hash),
+      awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
     }),
   };
   return node;
 }
 
 async function changeMembers(
-  host: Host,
+  layers: Layers,
   wanted: unknown,
   options: SetMembersOptions | undefined,
 ): Promise<SetMembersResult> {
-  checkOpen(host.replicas);
+  checkOpen(layers.replicas);
   const { partitions, plan = false, ...given } = checkedOptions(options);
   if (typeof plan !== 'boolean') throw badArgument('plan', plan);
-  const ids: unknown = partitions ?? partitionIdsOf(host.cluster.map);
+  const ids: unknown = partitions ?? partitionIdsOf(layers.cluster.map);
   if (!Array.isArray(ids)) throw badArgument('partitions', ids);
-  return setMembers(host.control, {
+  return setMembers(layers.control, {
     wanted,
     partitionIds: [...new Set<PartitionId>(ids)],
     isPlan: plan,
-    ...limitsOf(host.replicas, given, setMembersMsMax),
+    ...limitsOf(layers.replicas, given, setMembersMsMax),
   });
 }
 
 async function readmit(
-  host: Host,
+  layers: Layers,
   nodeId: NodeId,
   options: WaitOptions | undefined,
 ): Promise<ReadmissionResult> {
-  checkOpen(host.replicas);
-  const readmission = readmissionOf(host.control, nodeId);
+  checkOpen(layers.replicas);
+  const readmission = readmissionOf(layers.control, nodeId);
   if (readmission !== undefined) {
     const payloads = [readmissionPayload(readmission)];
-    await waiting<CommitResult>(host, 0, options, (system, wait) => {
+    await waiting<CommitResult>(layers, 0, options, (system, wait) => {
       const origin = new LocalOrigin(wait);
       submitProposal(
-        host.replicas,
+        layers.replicas,
         system,
         new Proposal(payloads, { isBatch: false, mayForward: true, origin }),
       );
     });
   }
-  return readmissionResult(host.control, nodeId, readmission);
+  return readmissionResult(layers.control, nodeId, readmission);
 }
 
 /** Checks a call for one of this node's replicas, and settles with the wait passed to `begin`. */
 function waiting<Result>(
-  host: Host,
+  layers: Layers,
   partitionId: PartitionId,
   given: ReplicateOptions | undefined,
   begin: (partition: Partition, wait: Wait<Result>, options: ReplicateOptions) => void,
 ): Promise<Result> {
   return rejecting(() => {
     const options = checkedOptions(given);
-    checkOpen(host.replicas);
-    const partition = partitionOf(host.replicas, partitionId);
-    const limits = limitsOf(host.replicas, options);
-    checkServing(host.replicas, partition);
+    checkOpen(layers.replicas);
+    const partition = partitionOf(layers.replicas, partitionId);
+    const limits = limitsOf(layers.replicas, options);
+    checkServing(layers.replicas, partition);
     return waited(limits, (wait) => begin(partition, wait, options));
   });
 }
@@ -344,24 +366,24 @@ function rejection(error: unknown): Promise<never> {
 
 /** The named partition, which must own any `key`. @throws UNKNOWN_PARTITION, PARTITION_MOVED */
 function namedPartition(
-  host: Host,
+  layers: Layers,
   partitionId: PartitionId,
   key?: string | Uint8Array,
 ): Partition {
-  const { map } = host.cluster;
+  const { map } = layers.cluster;
   if (isMerged(map, partitionId)) throw partitionMoved(partitionId);
   // A partition that this map lacks has no known hash space.
-  if (map.machines.length > 0) partitionOf(host.replicas, partitionId);
+  if (map.machines.length > 0) partitionOf(layers.replicas, partitionId);
   if (
     key !== undefined &&
-    partitionOfHash(map.ranges, hashBeside(host, partitionId, key)) !== partitionId
+    partitionOfHash(map.ranges, hashBeside(layers, partitionId, key)) !== partitionId
   )
     throw partitionMoved(partitionId);
-  return partitionOf(host.replicas, partitionId);
+  return partitionOf(layers.replicas, partitionId);
 }
 
 /** The hash of a key in the hash space of a partition. @throws INVALID_ARGUMENT */
-function hashBeside(host: Host, partitionId: PartitionId, key: string | Uint8Array): number {
-  const space = spaceHere(host.replicas, partitionId) ?? 0;
-  return space * hashEnd + hashOfKey(checkedKey(key), host.cluster.map.keyRouting);
+function hashBeside(layers: Layers, partitionId: PartitionId, key: string | Uint8Array): number {
+  const space = spaceHere(layers.replicas, partitionId) ?? 0;
+  return space * hashEnd + hashOfKey(checkedKey(key), layers.cluster.map.keyRouting);
 }

@@ -5,14 +5,15 @@
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
-import { buildHost, randomOf } from './building.ts';
+import { beginContinuous, followProviders, loadBackup } from './api/index.ts';
+import { buildLayers, randomOf } from './building.ts';
 import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf } from './control/index.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
-import { attachHost, enterCluster, newPresence } from './presence.ts';
+import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
 import {
@@ -22,7 +23,6 @@ import {
   startUnlessFull,
   stopReplica,
 } from './replica/index.ts';
-import { beginContinuous, followProviders, loadBackup } from './services/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
 import {
   checkFixedNodes,
@@ -40,12 +40,12 @@ export type { CoreTrace };
  * @param faceOf makes the public interface, which handles calls from client programs
  * @param onBuilt is called before anything is restored
  */
-export async function openHost(
+export async function openLayers(
   given: NodeOptions,
-  faceOf: (host: Host) => KommanderNode,
+  faceOf: (layers: Layers) => KommanderNode,
   trace?: CoreTrace,
-  onBuilt?: (host: Host) => void,
-): Promise<Host> {
+  onBuilt?: (layers: Layers) => void,
+): Promise<Layers> {
   const settings = checkOptions(given);
   checkFrames(settings, given.transport.frameBytesMax);
   const backup = settings.backup && (await loadBackup(settings.backup, settings.clock));
@@ -56,9 +56,9 @@ export async function openHost(
   };
   const members = settings.members ?? checkFixedNodes(options.discovery);
   const opened = new Set<Closable>([options.discovery]);
-  let built: Host | undefined;
+  let built: Layers | undefined;
   const damages: Parameters<WalEvents['damaged']>[] = [];
-  const processHold = settings.clock.keepAlive?.();
+  const keepAlive = settings.clock.keepAlive?.();
   try {
     const contents = await options.wal.open({
       damaged(partitionId, error) {
@@ -75,35 +75,35 @@ export async function openHost(
       opened.add(options.transport);
       first = await enterCluster(presence, { wal, acceptor: first, random: randomOf(settings) });
     }
-    const host = await buildHost(presence, wal, { first, contents, trace, processHold });
-    built = host;
-    noteLogIds(host);
-    settings.storeHome.onTrouble = (...given) => noteStoreTrouble(host.replicas, ...given);
+    const layers = await buildLayers(presence, wal, { first, contents, trace, keepAlive });
+    built = layers;
+    noteLogIds(layers);
+    settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
     opened.add({ close: () => closeStores(settings.storeHome) });
-    onBuilt?.(host);
-    if (backup !== undefined) beginContinuous(host.services, backup);
-    resumeDoubts(host.replicas, contents.meta);
-    for (const damage of damages) stopReplica(host.replicas, ...damage);
-    await startUnlessFull(host.replicas, () => restoreMachines(host));
-    checkOwnStores(host);
-    measureMemory(host.replicas, true);
+    onBuilt?.(layers);
+    if (backup !== undefined) beginContinuous(layers.api, backup);
+    resumeDoubts(layers.replicas, contents.meta);
+    for (const damage of damages) stopReplica(layers.replicas, ...damage);
+    await startUnlessFull(layers.replicas, () => restoreMachines(layers));
+    checkOwnStores(layers);
+    measureMemory(layers.replicas, true);
     opened.add(options.transport);
-    const calls = nodeCalls(host, faceOf(host));
-    await attachHost(presence, host, { calls, endpoints: first.endpoints });
+    const calls = nodeCalls(layers, faceOf(layers));
+    await attachLayers(presence, layers, { calls, endpoints: first.endpoints });
     // Peers may have completed this node's admission while it was opening.
-    if (host.cluster.genesis.isComplete && host.node.state === 'forming')
-      enterState(host.node, 'running');
-    startTimer(host);
-    followProviders(host.services);
-    if (presence.newcomer === undefined) checkJoinOption(host.control);
-    else reportJoined(host);
-    return host;
+    if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')
+      enterState(layers.node, 'running');
+    startTimer(layers);
+    followProviders(layers.api);
+    if (presence.newcomer === undefined) checkJoinOption(layers.control);
+    else reportJoined(layers);
+    return layers;
   } catch (error) {
     if (built !== undefined && isKommanderError(error, 'APPLY_FAILED')) await storeStops(built);
     // Turns and frames in progress check the state and stop.
     if (built !== undefined) enterState(built.node, 'closed');
     await closeAll([...opened]);
-    processHold?.cancel();
+    keepAlive?.cancel();
     throw error;
   }
 }
@@ -111,12 +111,12 @@ export async function openHost(
 /** For a node that gets all endpoints from its options and the roster. */
 const noDiscovery: Discovery = { open: async () => {}, close: async () => {} };
 
-function reportJoined(host: Host): void {
+function reportJoined(layers: Layers): void {
   const fields = {
-    clusterId: clusterIdOf(host.cluster.genesis),
-    replicaId: ownReplicaId(host.peers),
+    clusterId: clusterIdOf(layers.cluster.genesis),
+    replicaId: ownReplicaId(layers.peers),
   };
-  host.observe({ level: 'info', name: 'cluster-joined', fields });
+  layers.observe({ level: 'info', name: 'cluster-joined', fields });
 }
 
 interface Closable {

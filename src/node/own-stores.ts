@@ -5,26 +5,29 @@
 
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import type { StoreHome } from '../typed/instance.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { partitionOf } from './replica/index.ts';
 import { recoveredFrom, replacedNonces, storedIndex } from './shared/index.ts';
 
 /** @throws APPLY_FAILED */
-export function checkOwnStores(host: Host): void {
-  if (host.cluster.genesis.origin === undefined) return;
+export function checkOwnStores(layers: Layers): void {
+  if (layers.cluster.genesis.origin === undefined) return;
   // A node that has lost its log since the restore may keep its stores, because the cluster has
   // their entries.
-  if (!isFirstMember(host) || partitionOf(host.replicas, 0).raft.currentTerm === 0) return;
+  if (!isFirstMember(layers) || partitionOf(layers.replicas, 0).raft.currentTerm === 0) return;
   for (const {
     id: partitionId,
     applying,
     gaps,
     raft,
     storage,
-  } of host.replicas.partitions.values()) {
+  } of layers.replicas.partitions.values()) {
     const index = applying.machineIndex;
-    if (recoveredFrom(host.cluster.genesis) === undefined && storedIndex(gaps, index) !== undefined)
+    if (
+      recoveredFrom(layers.cluster.genesis) === undefined &&
+      storedIndex(gaps, index) !== undefined
+    )
       continue;
     // After the gap, a recovery writes an empty entry for each entry that it has left out. The
     // state machine's store may have passed those entries.
@@ -41,10 +44,13 @@ export function checkOwnStores(host: Host): void {
 /**
  * The nonce of a data directory identifies its log. A recovery may give a member another's store.
  */
-export function noteLogIds(host: Host): void {
-  const { genesis } = host.cluster;
-  const own = genesis.admissions.get(host.settings.nodeId)?.nonce ?? '';
-  host.settings.storeHome.logIds.push(own, ...(isFirstMember(host) ? replacedNonces(genesis) : []));
+export function noteLogIds(layers: Layers): void {
+  const { genesis } = layers.cluster;
+  const own = genesis.admissions.get(layers.settings.nodeId)?.nonce ?? '';
+  layers.settings.storeHome.logIds.push(
+    own,
+    ...(isFirstMember(layers) ? replacedNonces(genesis) : []),
+  );
 }
 
 /**
@@ -65,6 +71,6 @@ export async function closeStores({ stores }: StoreHome): Promise<void> {
   await Promise.allSettled([...stores].map((store) => store.close()));
 }
 
-function isFirstMember({ peers, cluster }: Host): boolean {
+function isFirstMember({ peers, cluster }: Layers): boolean {
   return ownReplicaId(peers) <= cluster.genesis.record.members.length;
 }

@@ -1,5 +1,5 @@
 // Opens the transport and the discovery, and passes their reports to the node. A node that joins a
-// cluster needs both before it has partitions, so they may be open before the host exists.
+// cluster needs both before it has partitions, so they may be open before the layers exist.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isWildcardEndpoint } from '../base/endpoint.ts';
@@ -29,8 +29,8 @@ import {
   noteDiscovered,
   writeAcceptor,
 } from './control/index.ts';
-import type { Host } from './host.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
+import type { Layers } from './layers.ts';
 import type { FirstMembers, NodeSettings } from './shared/index.ts';
 import { clusterIdOf, formedBy, recoveredFrom } from './shared/index.ts';
 
@@ -39,13 +39,13 @@ export interface Presence {
   readonly settings: NodeSettings;
   readonly transport: Transport;
   readonly discovery: Discovery;
-  /** Changed in place when the host is attached: the transport keeps this object. */
+  /** Changed in place when the layers are attached: the transport keeps this object. */
   readonly identity: NodeIdentity;
   /** The last report of discovery. */
   discovered: readonly DiscoveredNode[];
   /** Set when a join begins, at which time the transport and the discovery are open. */
   newcomer: Newcomer | undefined;
-  host: Host | undefined;
+  layers: Layers | undefined;
   calls: NodeCalls | undefined;
 }
 
@@ -61,7 +61,7 @@ export function newPresence(
     identity: { clusterId: noClusterId, nodeId, incarnation: 1, startId: drawNonce() },
     discovered: [],
     newcomer: undefined,
-    host: undefined,
+    layers: undefined,
     calls: undefined,
   };
 }
@@ -97,15 +97,15 @@ export async function enterCluster(
   return findCluster(presence.newcomer, () => presence.discovered.map((node) => node.endpoint));
 }
 
-/** Connects the host to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
-export async function attachHost(
+/** Connects the node to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
+export async function attachLayers(
   presence: Presence,
-  host: Host,
+  layers: Layers,
   { calls, endpoints }: { readonly calls: NodeCalls; readonly endpoints: FirstMembers },
 ): Promise<void> {
-  const { genesis } = host.cluster;
-  const { incarnation } = host.node;
-  const { nodeId, advertise, members } = host.settings;
+  const { genesis } = layers.cluster;
+  const { incarnation } = layers.node;
+  const { nodeId, advertise, members } = layers.settings;
   const { newcomer, identity } = presence;
   const clusterId = clusterIdOf(genesis);
   Object.assign(identity, {
@@ -114,11 +114,11 @@ export async function attachHost(
     formedBy: formedBy(genesis),
     recoveredFrom: recoveredFrom(genesis),
   });
-  presence.host = host;
+  presence.layers = layers;
   presence.calls = calls;
   const endpoint = newcomer?.endpoint ?? (await listen(presence));
-  connectMembers(host.control, endpoint, endpoints);
-  if (newcomer !== undefined) noteDiscovered(host.control, presence.discovered);
+  connectMembers(layers.control, endpoint, endpoints);
+  if (newcomer !== undefined) noteDiscovered(layers.control, presence.discovered);
   else await discover(presence, advertise ?? members?.get(nodeId) ?? endpoint);
 }
 
@@ -130,17 +130,17 @@ async function listen(presence: Presence): Promise<Endpoint> {
     clock: settings.clock,
     observer: settings.logger,
     calls: presence.calls ?? callsOnceJoined(settings, () => presence.calls),
-    receive: (from, _lane, frame) => presence.host && receiveFrame(presence.host, from, frame),
-    reachable: (peer, isUp) => presence.host && noteReachable(presence.host, peer, isUp),
-    refused: (peer, error) => presence.host && noteRefused(presence.host, peer, error),
+    receive: (from, _lane, frame) => presence.layers && receiveFrame(presence.layers, from, frame),
+    reachable: (peer, isUp) => presence.layers && noteReachable(presence.layers, peer, isUp),
+    refused: (peer, error) => presence.layers && noteRefused(presence.layers, peer, error),
     answer: async (from, bytes) => encodeAnswer(await answer(presence, from, requestIn(bytes))),
   });
   return settings.advertise ?? endpoint;
 }
 
 async function answer(presence: Presence, from: NodeId, request: DirectRequest): Promise<Answer> {
-  const { host, newcomer, settings } = presence;
-  if (host !== undefined) return answerAsMember(host.control, from, request);
+  const { layers, newcomer, settings } = presence;
+  if (layers !== undefined) return answerAsMember(layers.control, from, request);
   if (newcomer !== undefined) return answerAsNewcomer(newcomer, request);
   throw new KommanderError(`"${settings.nodeId}" is still starting`, {
     code: 'TRANSPORT_FAILED',
@@ -165,7 +165,7 @@ async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
   await presence.discovery.open(
     (nodes) => {
       presence.discovered = nodes;
-      if (presence.host !== undefined) noteDiscovered(presence.host.control, nodes);
+      if (presence.layers !== undefined) noteDiscovered(presence.layers.control, nodes);
     },
     { self, clock, observer },
   );

@@ -3,8 +3,9 @@
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { machineField, partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
+import { backupStatus } from './api/index.ts';
 import { partsOf, shownMember } from './control/index.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { isConnected, otherDirectoryOf } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
@@ -17,94 +18,93 @@ import {
   partitionOf,
   stateBytesOf,
 } from './replica/index.ts';
-import { backupStatus } from './services/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
 import { badArgument, clusterIdOf } from './shared/index.ts';
 
 /** @throws INVALID_ARGUMENT */
-export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
-  const partitionCount = host.cluster.map.entries.size + 1;
+export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
+  const partitionCount = layers.cluster.map.entries.size + 1;
   const { fromPartition = 0, limit = partitionCount } = page ?? {};
   for (const [name, value] of Object.entries({ fromPartition, limit }))
     if (!Number.isSafeInteger(value) || value < 0) throw badArgument(name, value);
-  const ids = partitionIdsOf(host.cluster.map).filter((id) => id >= fromPartition);
-  const partitions = ids.slice(0, limit).map((id) => partitionOf(host.replicas, id));
-  const informed = partitions.filter((partition) => knowsMembers(host, partition));
-  const { nodeId } = host.settings;
-  const backup = backupStatus(host.services);
+  const ids = partitionIdsOf(layers.cluster.map).filter((id) => id >= fromPartition);
+  const partitions = ids.slice(0, limit).map((id) => partitionOf(layers.replicas, id));
+  const informed = partitions.filter((partition) => knowsMembers(layers, partition));
+  const { nodeId } = layers.settings;
+  const backup = backupStatus(layers.api);
   return {
     nodeId,
-    clusterId: clusterIdOf(host.cluster.genesis),
-    incarnation: host.node.incarnation,
+    clusterId: clusterIdOf(layers.cluster.genesis),
+    incarnation: layers.node.incarnation,
     state:
-      host.node.state === 'failed' && host.node.failure?.code === 'NODE_REMOVED'
+      layers.node.state === 'failed' && layers.node.failure?.code === 'NODE_REMOVED'
         ? 'removed'
-        : host.node.state,
-    failure: host.node.failure?.message,
-    endpoint: host.control.gossip.endpoint,
-    rosterVersion: host.cluster.roster.version,
-    roster: host.cluster.roster.members.map((member) => ({
+        : layers.node.state,
+    failure: layers.node.failure?.message,
+    endpoint: layers.control.gossip.endpoint,
+    rosterVersion: layers.cluster.roster.version,
+    roster: layers.cluster.roster.members.map((member) => ({
       ...shownMember(member),
       endpoint:
         member.nodeId === nodeId
-          ? host.control.gossip.endpoint
-          : (host.peers.table.get(member.nodeId)?.endpoint ?? member.endpoint),
-      reachable: member.nodeId === nodeId || isConnected(host.peers, member.nodeId),
-      replicaId: host.peers.replicaIds.get(member.nodeId) ?? member.replicaId,
-      directoryId: directoryIdOf(host, member.nodeId),
+          ? layers.control.gossip.endpoint
+          : (layers.peers.table.get(member.nodeId)?.endpoint ?? member.endpoint),
+      reachable: member.nodeId === nodeId || isConnected(layers.peers, member.nodeId),
+      replicaId: layers.peers.replicaIds.get(member.nodeId) ?? member.replicaId,
+      directoryId: directoryIdOf(layers, member.nodeId),
       refused:
         member.nodeId === nodeId
-          ? host.node.state === 'refused'
-          : otherDirectoryOf(host.peers, member.nodeId) !== undefined,
-      ...partsOf(host.control, member.nodeId, informed),
+          ? layers.node.state === 'refused'
+          : otherDirectoryOf(layers.peers, member.nodeId) !== undefined,
+      ...partsOf(layers.control, member.nodeId, informed),
     })),
-    partitions: partitions.map((partition) => partitionStatus(host, partition)),
+    partitions: partitions.map((partition) => partitionStatus(layers, partition)),
     partitionCount,
     nextPartition: ids[limit],
-    mapVersion: host.cluster.map.version,
-    wal: host.replicas.wal.stats(),
-    diskFull: isDiskFull(host.replicas),
-    lagging: host.replicas.lag.isOutdone,
-    memory: host.replicas.memory.status,
-    timerLatenessMsMax: host.node.timerLatenessMsMax,
+    mapVersion: layers.cluster.map.version,
+    wal: layers.replicas.wal.stats(),
+    diskFull: isDiskFull(layers.replicas),
+    lagging: layers.replicas.lag.isOutdone,
+    memory: layers.replicas.memory.status,
+    timerLatenessMsMax: layers.node.timerLatenessMsMax,
     ...(backup && { backup }),
   };
 }
 
 /** A node without a replica, or a refused node, knows only the first or outdated members. */
-function knowsMembers(host: Host, partition: Partition): boolean {
-  return hasReplica(partition) && host.node.state !== 'refused';
+function knowsMembers(layers: Layers, partition: Partition): boolean {
+  return hasReplica(partition) && layers.node.state !== 'refused';
 }
 
-function directoryIdOf({ cluster: { genesis } }: Host, nodeId: string): number | undefined {
+function directoryIdOf({ cluster: { genesis } }: Layers, nodeId: string): number | undefined {
   const admission = genesis.admissions.get(nodeId);
   return admission && hashOfKey(admission.nonce);
 }
 
-function partitionStatus(host: Host, partition: Partition): PartitionStatus {
+function partitionStatus(layers: Layers, partition: Partition): PartitionStatus {
   const { raft } = partition;
   return {
     partitionId: partition.id,
-    ...machineField(host.cluster.map, partition.id),
+    ...machineField(layers.cluster.map, partition.id),
     ...versionField(partition),
     hasReplica: hasReplica(partition),
     role: raft.role,
     term: raft.currentTerm,
-    leader: leaderNode(host.replicas, partition),
+    leader: leaderNode(layers.replicas, partition),
     commitIndex: raft.log.commitIndex,
     lastApplied: partition.applying.lastApplied,
     lastIndex: raft.log.lastIndex,
     compactedIndex: raft.log.compactedIndex,
-    confState: knowsMembers(host, partition) ? raft.confState : emptyConfState,
+    confState: knowsMembers(layers, partition) ? raft.confState : emptyConfState,
     log: {
       entries: raft.log.lastIndex - raft.log.compactedIndex,
       checkpointIndex: partition.checkpoints.index,
       entriesSinceCheckpoint: partition.checkpoints.entries,
       bytesSinceCheckpoint: partition.checkpoints.bytes,
       holds: holdsOf(partition),
-      keptBy: logKeeper(host.replicas, partition),
+      keptBy: logKeeper(layers.replicas, partition),
     },
-    stateBytes: stateBytesOf(host.replicas, partition),
+    stateBytes: stateBytesOf(layers.replicas, partition),
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
     stopped: partition.stopped?.message,

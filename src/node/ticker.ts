@@ -1,8 +1,15 @@
 // The node's only timer. It drives the ticks of all partitions and expires deadlines.
 
 import type { Timer } from '../ports/clock.ts';
+import {
+  expireGrouped,
+  followProviders,
+  tickBackup,
+  tickHealing,
+  tickHistory,
+} from './api/index.ts';
 import { tickBalance, tickGossip, tickMap, tickOwnEntry, tickTime } from './control/index.ts';
-import type { Host } from './host.ts';
+import type { Layers } from './layers.ts';
 import { expireCalls, isConnected } from './peers/index.ts';
 import {
   askForSizes,
@@ -14,13 +21,6 @@ import {
   tickMemory,
   tickUpkeep,
 } from './replica/index.ts';
-import {
-  expireGrouped,
-  followProviders,
-  tickBackup,
-  tickHealing,
-  tickHistory,
-} from './services/index.ts';
 import { noteDuration, nowMs, renewSamplers } from './shared/index.ts';
 
 /** If the timer is late by this many ticks, waiting input is processed before the tick. */
@@ -28,18 +28,18 @@ const lateTicks = 2;
 /** Election timeouts after which a cluster that has not formed is reported. */
 const formingElections = 5;
 
-/** Starts the timer, which runs until `host.stopTimer` is called. */
-export function startTimer(host: Host): void {
-  const { clock, tickMs } = host.settings;
+/** Starts the timer, which runs until `layers.stopTimer` is called. */
+export function startTimer(layers: Layers): void {
+  const { clock, tickMs } = layers.settings;
   let timer: Timer | undefined;
   let isStopped = false;
   const arm = (): void => {
-    host.node.timerDueMs = nowMs(host) + tickMs;
+    layers.node.timerDueMs = nowMs(layers) + tickMs;
     timer = clock.setTimer(tickMs, fire);
   };
   const fire = (): void => {
-    const latenessMs = nowMs(host) - host.node.timerDueMs;
-    host.node.timerLatenessMsMax = Math.max(host.node.timerLatenessMsMax, latenessMs);
+    const latenessMs = nowMs(layers) - layers.node.timerDueMs;
+    layers.node.timerLatenessMsMax = Math.max(layers.node.timerLatenessMsMax, latenessMs);
     if (latenessMs < lateTicks * tickMs) {
       beat(Math.max(0, latenessMs));
       return;
@@ -47,15 +47,15 @@ export function startTimer(host: Host): void {
     // While this process was blocked, messages from peers have accumulated in its sockets. Let the
     // event loop read them first, which takes two turns: otherwise an election could start although
     // the leader is alive.
-    host.observe({ level: 'warn', name: 'timer-late', fields: { latenessMs } });
+    layers.observe({ level: 'warn', name: 'timer-late', fields: { latenessMs } });
     clock.defer(() => clock.defer(() => beat(latenessMs)));
   };
   const beat = (latenessMs: number): void => {
     if (isStopped) return;
-    tickAll(host, latenessMs);
+    tickAll(layers, latenessMs);
     if (!isStopped) arm();
   };
-  host.stopTimer = () => {
+  layers.stopTimer = () => {
     isStopped = true;
     timer?.cancel();
   };
@@ -63,42 +63,42 @@ export function startTimer(host: Host): void {
 }
 
 /** For a test that moves the clocks of all nodes ahead: this node has not been blocked. */
-export function excuseLateness(host: Host, ms: number): void {
-  host.node.timerDueMs += ms;
+export function excuseLateness(layers: Layers, ms: number): void {
+  layers.node.timerDueMs += ms;
 }
 
-function tickAll(host: Host, latenessMs: number): void {
-  host.node.tickCount += 1;
-  noteDuration(host, 'timerDelay', latenessMs);
-  renewSamplers(host);
-  followProviders(host.services);
-  tickTime(host.control);
-  reportMissingMembers(host);
-  tickGossip(host.control);
-  tickOwnEntry(host.control);
-  tickMap(host.control);
-  checkVoters(host.replicas);
-  tickBalance(host.control, latenessMs);
-  tickLedgers(host.replicas);
-  if (tickMemory(host.replicas)) askForSizes(host.replicas);
-  expireCalls(host.peers);
-  retryWrite(host.replicas);
-  if (host.node.state === 'running' || host.node.state === 'closing') {
-    tickCores(host.replicas);
-    tickUpkeep(host.replicas, latenessMs);
+function tickAll(layers: Layers, latenessMs: number): void {
+  layers.node.tickCount += 1;
+  noteDuration(layers, 'timerDelay', latenessMs);
+  renewSamplers(layers);
+  followProviders(layers.api);
+  tickTime(layers.control);
+  reportMissingMembers(layers);
+  tickGossip(layers.control);
+  tickOwnEntry(layers.control);
+  tickMap(layers.control);
+  checkVoters(layers.replicas);
+  tickBalance(layers.control, latenessMs);
+  tickLedgers(layers.replicas);
+  if (tickMemory(layers.replicas)) askForSizes(layers.replicas);
+  expireCalls(layers.peers);
+  retryWrite(layers.replicas);
+  if (layers.node.state === 'running' || layers.node.state === 'closing') {
+    tickCores(layers.replicas);
+    tickUpkeep(layers.replicas, latenessMs);
   }
-  tickHealing(host.services);
-  tickBackup(host.services);
-  expireGrouped(host.services);
-  sweepPartitions(host.replicas);
-  tickHistory(host.services, latenessMs);
+  tickHealing(layers.api);
+  tickBackup(layers.api);
+  expireGrouped(layers.api);
+  sweepPartitions(layers.replicas);
+  tickHistory(layers.api, latenessMs);
 }
 
 /**
  * A majority is not enough to form a cluster: this tells an operator who started two of three nodes
  * what is missing.
  */
-function reportMissingMembers({ node, settings, cluster, peers, observe }: Host): void {
+function reportMissingMembers({ node, settings, cluster, peers, observe }: Layers): void {
   if (node.state !== 'forming' || node.tickCount !== formingElections * settings.electionTicks)
     return;
   const missing = cluster.roster.members

@@ -47,7 +47,7 @@ export interface Operations {
 }
 
 /** An operation as it is written and sent. */
-export interface Call {
+export interface OperationCall {
   readonly kind: string;
 }
 
@@ -127,7 +127,7 @@ function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
 export function runnerOf(
   operations: readonly Operation[],
   version: Version,
-): (state: State, call: Call, log?: Log) => unknown {
+): (state: State, call: OperationCall, log?: Log) => unknown {
   const byKind = new Map(operations.map((each) => [each.kind, each]));
   return (state, call, log) => {
     const found = byKind.get(call?.kind);

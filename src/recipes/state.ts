@@ -49,11 +49,11 @@ export interface State {
   /** Absent until the first schedule. */
   schedules?: Map<string, StoredSchedule>;
   /**
-   * `era` and `skips` are absent until the first restore or recovery (`node/eras.ts`), as in the
-   * states of earlier releases.
+   * `era` and `skips` are absent until the first restore or recovery (`node/lost-values.ts`), as in
+   * the states of earlier releases.
    */
   era?: number;
-  /** Ascending, one per era: no change has a revision in `after + 1 … through`. */
+  /** Ascending, one per epoch: no change has a revision in `after + 1 … through`. */
   skips?: readonly { readonly after: number; readonly through: number }[];
 }
 

@@ -1,5 +1,5 @@
 // Turns a machine of commands and results into a state machine of bytes. The node knows nothing of
-// types: it gets an ordinary `StateMachine`, and the handles in `node/services/routing` stand
+// types: it gets an ordinary `StateMachine`, and the handles in `node/api/routing` stand
 // between the node and the caller.
 
 import { correctedBeforeMs, stampMsFor } from '../base/log-time.ts';

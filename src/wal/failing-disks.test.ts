@@ -17,7 +17,7 @@ import { blockBytes, blockStart } from './files/direct-writes.ts';
 import type { Files } from './files/files.ts';
 import { rocksdbWal } from './rocksdb.ts';
 import { tryReadRecord } from './segment/record.ts';
-import { witnessOffset } from './segment/witness.ts';
+import { syncProofOffset } from './segment/sync-proof.ts';
 import { segmentWal } from './segment.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
 import { blockBytes as snapshotBlockBytes } from './snapshots/snapshot-format.ts';
@@ -124,7 +124,9 @@ test('a spoiled last block is refused as damage, unless it takes only the last b
   for (let count = 1; count <= 24; count++) {
     await wal.write(noted(`note-${count}`, 400));
     const bytes = must(disk.contents().get(firstSegment), 'it is written').slice();
-    const end = bytes.subarray(0, witnessOffset(segmentBytes)).findLastIndex((byte) => byte !== 0);
+    const end = bytes
+      .subarray(0, syncProofOffset(segmentBytes))
+      .findLastIndex((byte) => byte !== 0);
     bytes.fill(count % 2 === 0 ? 0 : 0xff, blockStart(end), blockStart(end) + blockBytes);
     const spoiled = newDisk();
     spoiled.restore(new Map([[firstSegment, bytes]]));
@@ -141,14 +143,14 @@ test('a spoiled last block is refused as damage, unless it takes only the last b
   assert.deepEqual([...outcomes], ['WAL_CORRUPT', '1 lost, 1 reported']);
 });
 
-test('only the last segment has a witness, and it is not reported as a torn write', async () => {
+test('only the last segment has a sync proof, and it is not reported as a torn write', async () => {
   const disk = newDisk();
   const wal = walOn(disk.attach(survivor));
   await wal.open();
   for (let count = 0; count < 150; count++) await wal.write(noted('note', 400));
   disk.losePower();
   const witnessed = [...disk.contents()].flatMap(([name, bytes]) =>
-    tryReadRecord(bytes, witnessOffset(segmentBytes), Number.parseInt(name, 10))?.bodyBytes === 0
+    tryReadRecord(bytes, syncProofOffset(segmentBytes), Number.parseInt(name, 10))?.bodyBytes === 0
       ? [name]
       : [],
   );

@@ -36,7 +36,7 @@ import {
 import type { Files } from './files/files.ts';
 import { reserveName } from './segment/names.ts';
 import { readTrailer, trailerBytes } from './segment/summary.ts';
-import { witnessOffset } from './segment/witness.ts';
+import { syncProofOffset } from './segment/sync-proof.ts';
 import { segmentWal } from './segment.ts';
 
 // `durable.test.ts` runs the contract with segments of the default size, too.
@@ -481,7 +481,9 @@ function bytesUsed(files: SimulatedFiles): number {
 }
 
 function recordsEnd(segment: Uint8Array): number {
-  return segment.subarray(0, witnessOffset(segment.length)).findLastIndex((byte) => byte !== 0) + 1;
+  return (
+    segment.subarray(0, syncProofOffset(segment.length)).findLastIndex((byte) => byte !== 0) + 1
+  );
 }
 
 function voted(term: number): { term: number; votedFor: number; commitIndex: number } {

@@ -2,8 +2,8 @@
 // so the page is tested with their real words.
 
 import type { ClusterOverview, MemoryStatus, NodeReport } from '../../src/index.ts';
-import type { Facts } from '../../src/node/services/diagnosis/facts.ts';
-import { memoryFinding, stateFindings } from '../../src/node/services/diagnosis/state-rules.ts';
+import type { Facts } from '../../src/node/api/diagnosis/facts.ts';
+import { memoryFinding, stateFindings } from '../../src/node/api/diagnosis/state-rules.ts';
 
 export const mib = 1_048_576;
 

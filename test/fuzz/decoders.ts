@@ -33,8 +33,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/control/gossip/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
   'sqlite/copies.ts#readerOf': 'not from bytes: it opens a connection',
-  'node/services/events/subscription.ts#readPage':
-    'asks a partition; the codec of the answer is fuzzed',
+  'node/api/events/subscription.ts#readPage': 'asks a partition; the codec of the answer is fuzzed',
   'server/keys/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
   'node/shared/formats/meta.ts#decodeMetadata':
@@ -60,8 +59,8 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
-  'node/services/routing/service-handles.ts#parsedInput': 'not from bytes: it runs a schema',
-  'node/services/routing/service-handles.ts#read': 'not from bytes: it asks a query',
+  'node/api/routing/service-handles.ts#parsedInput': 'not from bytes: it runs a schema',
+  'node/api/routing/service-handles.ts#read': 'not from bytes: it asks a query',
   'typed/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
   'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',

@@ -6,9 +6,11 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
+import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
+import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
-import { demandTopic } from '../../src/node/replica/agenda/demands.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/comparison/comparing.ts';
 import { outcomesTopic } from '../../src/node/replica/comparison/exchanging.ts';
@@ -17,11 +19,9 @@ import { doubtsCodec } from '../../src/node/replica/comparison/stored-doubts.ts'
 import { pageTopic } from '../../src/node/replica/feed/serving.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/measuring.ts';
+import { demandTopic } from '../../src/node/replica/service-steps/demands.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
-import { healthCodec } from '../../src/node/services/diagnosis/health-rules.ts';
-import { stateTopic } from '../../src/node/services/diagnosis/state-report.ts';
-import { nodeTopic, replicasTopic } from '../../src/node/services/diagnosis/topics.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import {
@@ -91,7 +91,7 @@ const doubt = {
   difference: 'lacking',
   index: 8,
   isTold: true,
-  witnesses: ['a'],
+  dissenters: ['a'],
   outcome: '3 0',
 } as const;
 

@@ -1,7 +1,7 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
 import { evenSpans } from '../../src/base/hash-spans.ts';
-import { formatCursor, parseCursor } from '../../src/node/services/events/cursor.ts';
+import { formatCursor, parseCursor } from '../../src/node/api/events/cursor.ts';
 import { extractsFor } from '../../src/sqlite/operators/gathering.ts';
 import { readingIn } from '../../src/sqlite/operators/statements.ts';
 import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
@@ -123,7 +123,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'subscription-cursor',
-    covers: ['node/services/events/cursor.ts#parseCursor', 'base/hash-spans.ts#readSpans'],
+    covers: ['node/api/events/cursor.ts#parseCursor', 'base/hash-spans.ts#readSpans'],
     form: 'bytes',
     samples: [
       Buffer.from(

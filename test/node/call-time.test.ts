@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
-import { drawnForRepetition } from '../../src/node/services/routing/drawn-keys.ts';
-import type { MachineKeys } from '../../src/node/services/routing/machine-keys.ts';
+import { drawnForRepetition } from '../../src/node/api/routing/drawn-keys.ts';
+import type { MachineKeys } from '../../src/node/api/routing/machine-keys.ts';
 import type { Schema } from '../../src/typed/commands/schema.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 

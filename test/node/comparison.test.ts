@@ -5,9 +5,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import { defineMachine } from '../../src/index.ts';
+import { differencesMax } from '../../src/node/api/diagnosis/state-rules.ts';
 import { samplingsMax, smallBytesMax } from '../../src/node/replica/comparison/sampling.ts';
 import { comparisonDelayMs } from '../../src/node/replica/comparison/schedule.ts';
-import { differencesMax } from '../../src/node/services/diagnosis/state-rules.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {
   type NodeCluster,

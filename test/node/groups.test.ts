@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { groupLimits } from '../../src/node/services/sessions/gathering.ts';
+import { groupLimits } from '../../src/node/api/sessions/gathering.ts';
 import type { CommitResult, WriteOptions } from '../../src/node/shared/api/calls.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import type { Transport } from '../../src/ports/transport.ts';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { thresholds } from '../../src/base/thresholds.ts';
 import { defineMachine } from '../../src/index.ts';
-import { bugLogLimits } from '../../src/node/services/diagnosis/bugs.ts';
+import { bugLogLimits } from '../../src/node/api/diagnosis/bugs.ts';
 import { warnedNamesMax } from '../../src/node/shared/unknown-options.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 

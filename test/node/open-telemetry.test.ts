@@ -17,8 +17,8 @@ import {
   TracerProvider,
 } from '@opentelemetry/sdk-trace';
 import { must } from '../../src/base/assert.ts';
-import { heldDurationsMax } from '../../src/node/services/metrics/instruments.ts';
-import { rootSpansPerSecondMax } from '../../src/node/services/metrics/write-spans.ts';
+import { heldDurationsMax } from '../../src/node/api/metrics/instruments.ts';
+import { rootSpansPerSecondMax } from '../../src/node/api/metrics/write-spans.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
 import { electionMs, testSettings, text } from '../support/node-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KommanderError } from '../../src/base/errors.ts';
 import { nodeOf } from '../../src/node/node.ts';
-import { openHost } from '../../src/node/opening.ts';
+import { openLayers } from '../../src/node/opening.ts';
 import type { Frame, Lane, NodeId, Transport } from '../../src/ports/transport.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { codeOf, nodeCluster, testSettings, text } from '../support/node-cluster.ts';
@@ -167,7 +167,7 @@ test('a slow state machine costs a bounded part of memory, and gets everything i
   let goOn = (): void => {};
   await using cluster = nodeCluster({ machine: () => ({ apply: () => undefined }) });
   const host = cluster.drive(
-    openHost(
+    openLayers(
       {
         nodeId: 'b',
         listen: cluster.seat('b').endpoint,

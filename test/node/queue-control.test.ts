@@ -10,7 +10,7 @@ import type { FoundItem } from '../../src/recipes/jobs/finding.ts';
 import { drainLimits } from '../../src/recipes/jobs/removing.ts';
 import { healthOf, seriesLimits } from '../../src/recipes/node/health.ts';
 import { runQuery } from '../../src/recipes/node/machine.ts';
-import type { Call } from '../../src/recipes/operation.ts';
+import type { OperationCall } from '../../src/recipes/operation.ts';
 import type { Drained } from '../../src/recipes/queues/control.ts';
 import { limits } from '../../src/recipes/state.ts';
 import type { Page } from '../../src/recipes/watching/lists.ts';
@@ -26,7 +26,7 @@ function machine() {
   const { state } = rest;
   state.queuedSize = 0;
   const ask = <Answer>(kind: string, fields: object) =>
-    runQuery(state, { kind, name: 'q', ...fields } as Call) as Answer;
+    runQuery(state, { kind, name: 'q', ...fields } as OperationCall) as Answer;
   const write = <Result>(kind: string, fields: object = {}) =>
     run(kind, { name: 'q', ...fields }) as Result;
   return {

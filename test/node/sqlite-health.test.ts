@@ -17,7 +17,7 @@ import {
   type ServiceHandle,
   saveBackup,
 } from '../../src/index.ts';
-import { healingLimits } from '../../src/node/services/comparison/healing.ts';
+import { healingLimits } from '../../src/node/api/comparison/healing.ts';
 import { inlineDisk } from '../../src/sqlite/disk.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { upkeepLimits } from '../../src/sqlite/upkeep.ts';

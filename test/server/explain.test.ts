@@ -215,7 +215,7 @@ test('the reference lists every cause, in order', () => {
 test('every command that a finding names exists, with its flags', () => {
   const files = globSync(
     [
-      'src/node/services/diagnosis/*.ts',
+      'src/node/api/diagnosis/*.ts',
       'src/{base,node/shared}/wording.ts',
       'src/http/operators/starting.ts',
     ],

@@ -6,7 +6,7 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { prometheusName, underscored } from '../../src/http/operators/metrics/names.ts';
-import { metricTable } from '../../src/node/services/metrics/table.ts';
+import { metricTable } from '../../src/node/api/metrics/table.ts';
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
 import { openServerApi } from '../../src/server/api.ts';
 import { inDirectory, read, root } from '../support/pages.ts';

@@ -4,9 +4,9 @@
 import { must } from '../../src/base/assert.ts';
 import { ownGeneration } from '../../src/base/release.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import { buildHost } from '../../src/node/building.ts';
+import { buildLayers } from '../../src/node/building.ts';
 import { firstStateOf } from '../../src/node/control/joining/first-state.ts';
-import type { Host } from '../../src/node/host.ts';
+import type { Layers } from '../../src/node/layers.ts';
 import { tryNoteConnected } from '../../src/node/peers/contact.ts';
 import { newPresence } from '../../src/node/presence.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
@@ -17,8 +17,8 @@ import type { FrameItem, Lane, NodeId, Transport } from '../../src/ports/transpo
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 
-export interface Layers {
-  readonly host: Host;
+export interface IdleNode {
+  readonly host: Layers;
   /** The items of the frames that the transport was given. */
   readonly sent: { readonly peer: NodeId; readonly lane: Lane; readonly item: FrameItem }[];
   readonly observed: ObservedEvent[];
@@ -27,8 +27,8 @@ export interface Layers {
 /**
  * A running node: by default "a" of the members a, b and c, which have the replica ids 1, 2 and 3.
  */
-export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers> {
-  const sent: Layers['sent'] = [];
+export async function layersOf(given: Partial<NodeOptions> = {}): Promise<IdleNode> {
+  const sent: IdleNode['sent'] = [];
   const observed: ObservedEvent[] = [];
   const transport: Transport = {
     open: async () => 'a:1',
@@ -52,11 +52,11 @@ export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers
   });
   const contents = await adapters.wal.open();
   const first = firstStateOf(settings, must(settings.members, 'the members are listed'), contents);
-  const host = await buildHost(newPresence(settings, adapters), adapters.wal, {
+  const host = await buildLayers(newPresence(settings, adapters), adapters.wal, {
     first: must('genesis' in first ? first : undefined, 'listed members need no search'),
     contents,
     trace: undefined,
-    processHold: undefined,
+    keepAlive: undefined,
   });
   host.cluster.genesis.isComplete = true;
   enterState(host.node, 'running');
@@ -64,7 +64,7 @@ export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers
 }
 
 /** Makes a member a connected peer that takes calls. */
-export function connect({ peers }: Host, peer: NodeId): void {
+export function connect({ peers }: Layers, peer: NodeId): void {
   const release = { generation: ownGeneration, holdGeneration: ownGeneration };
   tryNoteConnected(peers, peer);
   const record = must(peers.table.get(peer), 'only a member is connected');

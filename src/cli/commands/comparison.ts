@@ -26,7 +26,7 @@ const exitCodeOf: Readonly<Record<ComparisonOutcome, number>> = {
   notOffered: exitCodes.failed,
 };
 
-interface Call {
+interface Invocation {
   readonly command: Command;
   readonly target: Target;
   readonly timeoutMs: number;
@@ -93,12 +93,12 @@ export function addRebuildCommand(program: Command): void {
     });
 }
 
-function callOf(command: Command): Call {
+function callOf(command: Command): Invocation {
   const timeoutMs = timeoutMsIn(command.opts<{ timeout: string }>().timeout);
   return { command, target: targetOf(command), timeoutMs };
 }
 
-function verify(call: Call, partition: number | undefined): Promise<VerificationJson> {
+function verify(call: Invocation, partition: number | undefined): Promise<VerificationJson> {
   const { command, target, timeoutMs } = call;
   const body = { partition, timeoutMs: Math.min(timeoutMs, partitionMsMax) };
   return withProgress(command, 'comparing', () =>
@@ -106,7 +106,7 @@ function verify(call: Call, partition: number | undefined): Promise<Verification
   );
 }
 
-function rebuild(call: Call, { partition, ...nodes }: Rebuild): Promise<RebuildJson> {
+function rebuild(call: Invocation, { partition, ...nodes }: Rebuild): Promise<RebuildJson> {
   const { command, target, timeoutMs } = call;
   // The copy and the comparison after it may each take `timeoutMs`.
   const request = { body: { ...nodes, timeoutMs }, waitMs: 2 * timeoutMs };
@@ -142,7 +142,7 @@ function rebuildIn(partition: string, flags: RebuildFlags): Rebuild {
  * Shows first who agrees with whom, which reveals swapped nodes.
  * @returns undefined if nobody is there to answer
  */
-async function ask(call: Call, wanted: Rebuild): Promise<string | undefined> {
+async function ask(call: Invocation, wanted: Rebuild): Promise<string | undefined> {
   if (!canAsk(call.command)) return undefined;
   return await answerTo(rebuildPrompt(await verify(call, wanted.partition), wanted));
 }

@@ -60,10 +60,10 @@ export interface Attempts<Result> {
   readonly signal: AbortSignal | undefined;
   readonly restMs: () => number;
   /** The attempts that are running or may have written, the oldest first. */
-  readonly open: readonly Attempt[];
+  readonly open: readonly ServerAttempt[];
 }
 
-export class Attempt {
+export class ServerAttempt {
   readonly server: Server;
   readonly ageMs: () => number = stopwatch();
   /** True until the attempt has its outcome, or its call has ended. */
@@ -93,7 +93,7 @@ export class Attempt {
 /** Calls `onOutcome` once, after it has returned. */
 export function makeAttempt<Result>(
   call: Attempts<Result>,
-  attempt: Attempt,
+  attempt: ServerAttempt,
   onOutcome: (outcome: Result | KommanderError) => void,
 ): void {
   const { caller, request, credentials, signal } = call;
@@ -115,7 +115,7 @@ export function makeAttempt<Result>(
 /** Makes a request of its own where that can help. Never rejects. @param failure in a batch */
 async function outcomeAlone<Result>(
   call: Attempts<Result>,
-  attempt: Attempt,
+  attempt: ServerAttempt,
   failure: KommanderError | undefined,
 ): Promise<Result | KommanderError> {
   const { request } = call;
@@ -140,7 +140,7 @@ async function outcomeAlone<Result>(
 }
 
 /** Milliseconds since the first other attempt that may have written; 0 if there is none. */
-function doubtAgeMs<Result>({ open }: Attempts<Result>, attempt: Attempt): number {
+function doubtAgeMs<Result>({ open }: Attempts<Result>, attempt: ServerAttempt): number {
   const first = open[0];
   return first === undefined || first === attempt ? 0 : first.ageMs();
 }
@@ -156,7 +156,7 @@ function needsPlainPath(outcome: unknown): boolean {
 
 async function exchange<Result>(
   call: Attempts<Result>,
-  attempt: Attempt,
+  attempt: ServerAttempt,
   path: string,
   ownHeaders?: Readonly<Record<string, string>>,
 ): Promise<Result | KommanderError> {

@@ -45,7 +45,7 @@ export interface Batcher extends Pick<ClientOptions, 'fetch'> {
   readonly gathering: Map<Server, Batch> | undefined;
 }
 
-interface Attempt {
+interface BatchedAttempt {
   readonly operation: Part;
   readonly credentials: Readonly<Record<string, string>>;
   readonly limitMs: number;
@@ -68,7 +68,7 @@ class Member {
   }
 }
 
-interface Batch extends Pick<Attempt, 'credentials'> {
+interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   readonly server: Server;
   members: Member[];
   /** Its operations, of which a group counts as its writes. */
@@ -86,7 +86,7 @@ export function takesBatches({ gathering }: Batcher, { batchRefusalAgeMs }: Serv
 export function joinBatch(
   batcher: Batcher,
   server: Server,
-  attempt: Attempt,
+  attempt: BatchedAttempt,
   done: (result: Result) => void,
 ): () => void {
   const { operation, limitMs, signal } = attempt;
@@ -116,7 +116,11 @@ function whenGateOpens(server: Server, step: () => void): void {
   void Promise.resolve(server.batchGate).then(() => afterTurn(step));
 }
 
-function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
+function batchFor(
+  batcher: Batcher,
+  server: Server,
+  { operation, credentials }: BatchedAttempt,
+): Batch {
   const writes = operation.op === 'group' ? operation.writes : [operation];
   const count = operation.op === 'commands' ? operation.calls.length : writes.length;
   let bytes = 1_024;

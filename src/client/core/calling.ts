@@ -13,20 +13,26 @@ import {
 import { httpStatusOf } from '../../base/http-errors.ts';
 import type { CallOptions } from '../api.ts';
 import { aborted, isVerdict } from '../protocol/answers.ts';
-import { Attempt, type Attempts, type Caller, makeAttempt, type Request } from './attempts.ts';
+import {
+  type Attempts,
+  type Caller,
+  makeAttempt,
+  type Request,
+  ServerAttempt,
+} from './attempts.ts';
 import { tokenOf, withToken } from './credentials.ts';
 import { alarm, jittered, stopwatch } from './runtime.ts';
 import { noteFailure, ranked, rankedFor, type Server } from './servers.ts';
 
 /** The state of a call. It is a class, so that V8 allocates it in the young generation. */
-class Call<Result> implements Attempts<Result> {
+class ClientCall<Result> implements Attempts<Result> {
   readonly caller: Caller;
   readonly request: Request<Result>;
   readonly isWrite: boolean;
   readonly credentials: Readonly<Record<string, string>>;
   readonly signal: AbortSignal | undefined;
   readonly restMs: () => number;
-  open: readonly Attempt[] = none;
+  open: readonly ServerAttempt[] = none;
   /** The result, or an error that no running attempt can change. */
   final: Result | KommanderError | undefined;
   /** The most telling error so far. */
@@ -40,7 +46,7 @@ class Call<Result> implements Attempts<Result> {
   servers: readonly Server[] = none;
   askedCount = 0;
   /** The attempt for which the next one waits. */
-  awaited: Attempt | undefined;
+  awaited: ServerAttempt | undefined;
   /** No further attempt begins. */
   isExhausted = false;
   cancelAlarm: (() => void) | undefined;
@@ -90,7 +96,7 @@ export function callServers<Result>(
       return resolve(
         withToken(caller, token, options, (own, rest) => callServers(own, request, rest)),
       );
-    const call = new Call(caller, request, options, token);
+    const call = new ClientCall(caller, request, options, token);
     call.resolve = resolve;
     step(call, false);
   });
@@ -105,7 +111,7 @@ export function pauseMsOf(round: number): number {
  * Takes a call on until it must wait: at its start, when an attempt has ended, and when its alarm
  * or signal fires. Asynchronous functions in its place would double the CPU time of a batched read.
  */
-function step<Result>(call: Call<Result>, hasAttemptEnded: boolean): void {
+function step<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void {
   call.cancelAlarm?.();
   call.cancelAlarm = undefined;
   if (call.final !== undefined) return end(call);
@@ -116,7 +122,7 @@ function step<Result>(call: Call<Result>, hasAttemptEnded: boolean): void {
     call.cancelAlarm = alarm(waitMs, call.signal, () => step(call, false));
 }
 
-function end<Result>(call: Call<Result>): void {
+function end<Result>(call: ClientCall<Result>): void {
   const { resolve, final } = call;
   if (resolve === undefined) return;
   call.resolve = undefined;
@@ -128,7 +134,13 @@ function end<Result>(call: Call<Result>): void {
   resolve(final === undefined || isKommanderError(final) ? Promise.reject(errorOf(call)) : final);
 }
 
-function errorOf<Result>({ final, signal, reason, isWrite, open }: Call<Result>): KommanderError {
+function errorOf<Result>({
+  final,
+  signal,
+  reason,
+  isWrite,
+  open,
+}: ClientCall<Result>): KommanderError {
   if (isKommanderError(final)) return final;
   const mayHaveCommitted = isWrite && open.length > 0;
   if (signal?.aborted) return aborted(signal, mayHaveCommitted);
@@ -139,7 +151,7 @@ function errorOf<Result>({ final, signal, reason, isWrite, open }: Call<Result>)
  * Turns to the next server, or ends the round.
  * @returns the milliseconds to wait, unless an attempt ends sooner
  */
-function goOn<Result>(call: Call<Result>): number {
+function goOn<Result>(call: ClientCall<Result>): number {
   const { open, caller, request } = call;
   call.awaited = undefined;
   if (call.servers === none) {
@@ -162,7 +174,7 @@ function goOn<Result>(call: Call<Result>): number {
 }
 
 /** @returns the pause */
-function endRound<Result>(call: Call<Result>): number {
+function endRound<Result>(call: ClientCall<Result>): number {
   const pauseMs = pauseMsOf(call.round);
   call.round += 1;
   call.servers = none;
@@ -171,12 +183,12 @@ function endRound<Result>(call: Call<Result>): number {
   return hasHope && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
 }
 
-function giveUp<Result>(call: Call<Result>): 0 {
+function giveUp<Result>(call: ClientCall<Result>): 0 {
   call.isExhausted = true;
   return 0;
 }
 
-function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
+function isOver<Result>({ final, isRefused, signal }: ClientCall<Result>): boolean {
   return final !== undefined || isRefused || signal?.aborted === true;
 }
 
@@ -184,20 +196,20 @@ function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
  * A write without an idempotency key must be the only running attempt. So a write that finds no
  * free session waits until its other attempts have ended.
  */
-function mustWait<Result>({ open, reason }: Call<Result>): boolean {
+function mustWait<Result>({ open, reason }: ClientCall<Result>): boolean {
   const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
   return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
 }
 
-function isRunning(attempt: Attempt): boolean {
+function isRunning(attempt: ServerAttempt): boolean {
   return attempt.isRunning;
 }
 
-function begin<Result>(call: Call<Result>, server: Server): Attempt {
+function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt {
   const { request } = call;
   // What fits into a batch is small, and may never need its body.
   const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
-  const attempt = new Attempt(server, isLarge);
+  const attempt = new ServerAttempt(server, isLarge);
   call.open = call.open.concat(attempt);
   makeAttempt(call, attempt, (outcome) => {
     const isLate = call.resolve === undefined;
@@ -214,7 +226,11 @@ function begin<Result>(call: Call<Result>, server: Server): Attempt {
  * The milliseconds for which the next attempt still waits. 0 when this one has ended, its server is
  * silent, or it has had its share of the call's time.
  */
-function patienceFor<Result>(call: Call<Result>, attempt: Attempt, hasOtherEnded: boolean): number {
+function patienceFor<Result>(
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
+  hasOtherEnded: boolean,
+): number {
   if (!attempt.isRunning || isOver(call)) return 0;
   const { server } = attempt;
   const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
@@ -231,8 +247,8 @@ function patienceFor<Result>(call: Call<Result>, attempt: Attempt, hasOtherEnded
 }
 
 function takeOutcome<Result>(
-  call: Call<Result>,
-  attempt: Attempt,
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
   outcome: Result | KommanderError,
 ): void {
   const { server } = attempt;

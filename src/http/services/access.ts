@@ -5,7 +5,7 @@ import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { stackOf } from '../../base/thrown.ts';
-import { CallTime } from '../../node/services/routing/call-time.ts';
+import { CallTime } from '../../node/api/routing/call-time.ts';
 import {
   accessOf,
   type Method,
@@ -13,7 +13,7 @@ import {
   parsedInput,
   type ServiceAccess,
   valid,
-} from '../../node/services/routing/service-handles.ts';
+} from '../../node/api/routing/service-handles.ts';
 import type { Parsed } from '../../typed/commands/schema.ts';
 import type { AnyDefinition, PublicCall } from '../../typed/definition.ts';
 import { keyOf } from '../../typed/service/calls.ts';

@@ -12,14 +12,14 @@ import { batchLimits } from '../../client/protocol/batch.ts';
 import type { CommandGroup, CommandGroupOutcome, Verdict } from '../../client/protocol/services.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { hashEnd } from '../../cluster/hash-ranges.ts';
-import { CallTime } from '../../node/services/routing/call-time.ts';
+import { CallTime } from '../../node/api/routing/call-time.ts';
 import {
   isSettled,
   mixedCall,
   routeOf,
   sameCall,
   valid,
-} from '../../node/services/routing/service-handles.ts';
+} from '../../node/api/routing/service-handles.ts';
 import type { HandleOptions } from '../../node/shared/api/calls.ts';
 import type { Route, RoutedCommit } from '../../node/shared/api/routing.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';

@@ -15,8 +15,8 @@ import {
 } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
-import { liveOf } from '../../node/services/events/live.ts';
-import type { InnerOptions } from '../../node/services/events/subscribe-options.ts';
+import { liveOf } from '../../node/api/events/live.ts';
+import type { InnerOptions } from '../../node/api/events/subscribe-options.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import { beginnings } from '../../typed/service/pages.ts';

@@ -1,11 +1,6 @@
 // What `replica` offers: to write, read and lead through this node's replicas, to open and drop
 // them, and what the wiring drives.
 
-export { awaitSwitch, type EarlyCall, versionRefusal } from './agenda/awaiting.ts';
-export { checkMergeVersions, codeRefusal } from './agenda/guards.ts';
-export { machineNameOf } from './agenda/own-version.ts';
-export { survey } from './agenda/survey.ts';
-export { planSwitch, type Survey } from './agenda/switch-plan.ts';
 export { pauseAppending, resumeAppending } from './appending/pausing.ts';
 export { replaceByCopy } from './apply/replacing.ts';
 export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
@@ -73,7 +68,7 @@ export {
   unknownTicket,
 } from './ledger/ledger-errors.ts';
 export { tableSizeMax } from './ledger/ledger-format.ts';
-export type { Attempt } from './ledger/submitting.ts';
+export type { LedgerAttempt } from './ledger/submitting.ts';
 export { homeOfTicket } from './ledger/ticket-names.ts';
 export { endSnapshots } from './loop/closing.ts';
 export { handleDurable } from './loop/durable.ts';
@@ -132,6 +127,11 @@ export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
+export { awaitSwitch, type EarlyCall, versionRefusal } from './service-steps/awaiting.ts';
+export { checkMergeVersions, codeRefusal } from './service-steps/guards.ts';
+export { machineNameOf } from './service-steps/own-version.ts';
+export { survey } from './service-steps/survey.ts';
+export { planSwitch, type Survey } from './service-steps/switch-plan.ts';
 export { addSkips, askForAgreement, givenUpChanges, takeWantedSkip } from './skips/decisions.ts';
 export { decidedEntries } from './skips/gate.ts';
 export { MachineWatch } from './skips/naming.ts';

@@ -1,9 +1,6 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/index.ts';
-import { demandTopic } from './agenda/demands.ts';
-import { versionsTopic } from './agenda/survey.ts';
-import { trialTopic } from './agenda/trials.ts';
 import { ledgerTopic, resultsTopic } from './calls/ledger-calls.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';
@@ -17,6 +14,9 @@ import { shortageTopic } from './memory/measuring.ts';
 import { snapshotTopic } from './ranges/screening.ts';
 import { promiseTopic } from './reads/promises.ts';
 import { leaseIndexTopic } from './reads/reads.ts';
+import { demandTopic } from './service-steps/demands.ts';
+import { versionsTopic } from './service-steps/survey.ts';
+import { trialTopic } from './service-steps/trials.ts';
 import { skipsTopic } from './skips/decisions.ts';
 import type { Replicas } from './state/context.ts';
 

@@ -53,7 +53,7 @@ export function retryAtMs(shared: Shared): number {
 }
 
 /** Whether the node has stopped, or has finished its last write while closing. */
-export function isHostStopped(shared: Shared): boolean {
+export function isNodeStopped(shared: Shared): boolean {
   return shared.node.isDrained || shared.node.state === 'failed' || shared.node.state === 'closed';
 }
 

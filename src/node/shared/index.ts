@@ -110,7 +110,7 @@ export {
   retryingMsOf,
 } from './call-options.ts';
 export type { Observed } from './context.ts';
-export { type Cluster, isHostStopped, nowMs, retryAtMs, type Shared } from './context.ts';
+export { type Cluster, isNodeStopped, nowMs, retryAtMs, type Shared } from './context.ts';
 export { type EventHub, eventHub } from './events.ts';
 export {
   type BackupLog,
@@ -169,6 +169,7 @@ export {
   ledgerPayload,
   noCommands,
   placeholderPayload,
+  recallOnlyStamp,
   type TicketTerms,
   ticketMsMax,
   visitCommands,

@@ -8,7 +8,7 @@ import {
   type ReadOptions,
   type WaitOptions,
 } from '../library.ts';
-import { anOption, type Call, type Operation, optionsCheck } from '../operation.ts';
+import { anOption, type Operation, type OperationCall, optionsCheck } from '../operation.ts';
 
 /** Every write is retried until `timeoutMs` (default 30_000), and takes effect once. */
 export interface RecipeWriteOptions extends WaitOptions {
@@ -22,8 +22,8 @@ export interface Link {
   readonly ownerId: string;
   readonly clock: Clock;
   /** Repeats the write until its outcome is known. It takes effect once. */
-  write(call: Call, options?: RecipeWriteOptions): Promise<unknown>;
-  query(call: Call, options?: ReadOptions): Promise<unknown>;
+  write(call: OperationCall, options?: RecipeWriteOptions): Promise<unknown>;
+  query(call: OperationCall, options?: ReadOptions): Promise<unknown>;
   /**
    * Notes the queries that a waiting call asks with `signal`. A node has no need of it, because it
    * calls `wakeAll` after every entry.

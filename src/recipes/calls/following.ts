@@ -2,7 +2,7 @@
 // attempt got, and asks a node to hold each of those queries until its answer is another one. The
 // node's side is `awaitChange` in `node/serving.ts`.
 
-import type { Call } from '../operation.ts';
+import type { OperationCall } from '../operation.ts';
 import { type Following, ignoreFailure, type Link, pollMs, sleep } from './context.ts';
 
 /** A link that passes every call on to a node. */
@@ -11,11 +11,11 @@ export interface RemoteLink extends Omit<Link, 'follow'> {
    * Resolves with the answer to the query as soon as its `answerText` is not `unlike`, and after
    * some seconds in any case.
    */
-  awaitChange(call: Call, unlike: string, signal: AbortSignal): Promise<unknown>;
+  awaitChange(call: OperationCall, unlike: string, signal: AbortSignal): Promise<unknown>;
 }
 
 interface Question {
-  readonly call: Call;
+  readonly call: OperationCall;
   /** The last answer that the attempt got. */
   answerText: string;
   /** The `answerText` for which a node holds the query now. */

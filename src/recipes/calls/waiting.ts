@@ -19,7 +19,7 @@ export interface PatienceOptions {
  * Returns what the call waits for, or undefined if that is not there yet. `stepAside` lets the next
  * call in the line begin. The queries on which the attempt depends are asked with `signal`.
  */
-type Attempt<Result> = (
+type TryOnce<Result> = (
   signal: AbortSignal,
   stepAside: () => void,
 ) => Promise<Result | undefined> | Result | undefined;
@@ -43,7 +43,7 @@ export const checkPatience: (options: unknown) => void = optionsCheck({
 export async function waitFor<Result>(
   context: Context,
   { line = Symbol(), ...options }: PatienceOptions & { readonly line?: string | symbol },
-  attempt: Attempt<Result>,
+  attempt: TryOnce<Result>,
 ): Promise<Result> {
   checkPatience(options);
   if (context.waiterCount >= waitersMax)

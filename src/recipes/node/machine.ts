@@ -17,8 +17,8 @@ import { lockOperations } from '../locks/lock.ts';
 import { mapOperations } from '../maps/table.ts';
 import {
   aValue,
-  type Call,
   type Operation,
+  type OperationCall,
   operation,
   runnerOf,
   type Version,
@@ -29,11 +29,11 @@ import { scheduleOperations } from '../schedules/table.ts';
 import { sequenceOperations } from '../sequence.ts';
 import { emptyState, type State } from '../state.ts';
 import { listOperations } from '../watching/overview.ts';
-import { enterEra } from './eras.ts';
 import { healthOf } from './health.ts';
+import { skipLostValues } from './lost-values.ts';
 
 export interface Queries {
-  readonly run: (state: State, call: Call) => unknown;
+  readonly run: (state: State, call: OperationCall) => unknown;
 }
 
 const all = [
@@ -54,7 +54,9 @@ const commandsByKind = new Map(commands.map((each) => [each.kind, each]));
 /** Before the switch to version 3: the result of a command of it that would change nothing. */
 export const idle: Operation<{ call: unknown }, { readonly result: unknown } | undefined> =
   operation('queue.idle', { call: aValue }, (state, { call }) => {
-    const command = state.pausedQueues ? undefined : commandsByKind.get((call as Call)?.kind);
+    const command = state.pausedQueues
+      ? undefined
+      : commandsByKind.get((call as OperationCall)?.kind);
     command?.check(call);
     return command?.idle?.(state, call as never);
   });
@@ -65,7 +67,7 @@ export const runQuery: Queries['run'] = runnerOf(
 );
 
 /** The version that the partition must have before a command is written. */
-export function versionOf({ kind }: Call): Version {
+export function versionOf({ kind }: OperationCall): Version {
   return commandsByKind.get(kind)?.since ?? 1;
 }
 
@@ -84,19 +86,19 @@ export const servedOperations: ReadonlyMap<
 
 const shared = {
   initial: emptyState,
-  frees: ({ kind }: Call) => freeingKinds.has(kind),
-  queries: { run: (state: State, call: Call) => runQuery(state, call) },
+  frees: ({ kind }: OperationCall) => freeingKinds.has(kind),
+  queries: { run: (state: State, call: OperationCall) => runQuery(state, call) },
 };
 
 function applierOf(
   version: Version,
-): (state: State, call: Call, entry: CommandEntry, log?: CommandContext) => unknown {
+): (state: State, call: OperationCall, entry: CommandEntry, log?: CommandContext) => unknown {
   const run = runnerOf(
     commands.filter(({ since }) => since <= version),
     version,
   );
   return (state, call, entry, log) => {
-    enterEra(state, entry);
+    skipLostValues(state, entry);
     const name = nameIn(state, call);
     const result = run(state, version === 1 ? asReleased(call) : call, log);
     const queue = state.queues.get(name);
@@ -108,18 +110,18 @@ function applierOf(
 /** The name that an unchecked command concerns. The end of a lease has only its token. */
 function nameIn(
   state: State,
-  call: Call & { readonly name?: string; readonly token?: number },
+  call: OperationCall & { readonly name?: string; readonly token?: number },
 ): string {
   return call?.name ?? state.leases.get(call?.token ?? 0)?.name ?? '';
 }
 
 /** Replicas of 0.2.0 read only the token of these commands, so no other field may decide. */
-function asReleased(call: Call & { readonly token?: unknown }): typeof call {
+function asReleased(call: OperationCall & { readonly token?: unknown }): typeof call {
   return tokenKinds.has(call?.kind) ? { kind: call.kind, token: call.token } : call;
 }
 
 /** The result of a command that would change nothing in a new partition; otherwise undefined. */
-export function idleResult(call: Call): { readonly result: unknown } | undefined {
+export function idleResult(call: OperationCall): { readonly result: unknown } | undefined {
   const state = emptyState();
   separateQueuedSize(state);
   const outline = (): string =>
@@ -137,7 +139,7 @@ export function idleResult(call: Call): { readonly result: unknown } | undefined
   return outline() === before ? { result } : undefined;
 }
 
-type RecipeMachine = Machine<State, Call, unknown, Queries>;
+type RecipeMachine = Machine<State, OperationCall, unknown, Queries>;
 
 function laterVersion(
   version: Version,
@@ -153,7 +155,7 @@ function laterVersion(
     builtIn: true,
     migrate,
     apply,
-    commands: { fire: (state, call: Call, log) => apply(state, call, log.entry, log) },
+    commands: { fire: (state, call: OperationCall, log) => apply(state, call, log.entry, log) },
     _health: healthOf,
   }) as unknown as RecipeMachine;
 }
@@ -162,7 +164,7 @@ const first: RecipeMachine = defineMachine({ ...shared, apply: applierOf(1) });
 const second = laterVersion(2, first, separateQueuedSize);
 
 /** The state machine of a partition with recipes. */
-export const recipeMachine: Machine<State, Call, unknown, Queries> = laterVersion(
+export const recipeMachine: Machine<State, OperationCall, unknown, Queries> = laterVersion(
   3,
   second,
   (state) => {

@@ -10,13 +10,13 @@ import {
 } from '../../index.ts';
 import type { Context, Link, RecipeWriteOptions } from '../calls/context.ts';
 import { ofEarlierRelease } from '../calls/switching.ts';
-import { type Call, jsonTextOf, type Version } from '../operation.ts';
+import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './machine.ts';
 
 export interface NodeLink extends Link {
   readonly node: KommanderNode;
-  readonly partition: TypedPartition<State, Call, unknown, Queries>;
+  readonly partition: TypedPartition<State, OperationCall, unknown, Queries>;
 }
 
 export type NodeContext = Context & NodeLink;
@@ -30,13 +30,16 @@ export function linkOf(
 ): NodeLink {
   /** The partition is known to have this version. */
   let reached = 1;
-  const neededBy = (call: Call): number => Math.max(versionMin, versionOf(call));
+  const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, { ...options, retry: true });
 
   /** A replica of an earlier release would stop at a command of a later version, or skip it. */
-  async function switchFirst(call: Call, options: RecipeWriteOptions = {}): Promise<unknown> {
-    const copy = JSON.parse(jsonTextOf(call)) as Call;
+  async function switchFirst(
+    call: OperationCall,
+    options: RecipeWriteOptions = {},
+  ): Promise<unknown> {
+    const copy = JSON.parse(jsonTextOf(call)) as OperationCall;
     const version = neededBy(call);
     const { timeoutMs = 30_000, signal } = options;
     const beganMs = clock.monotonicMs();
@@ -45,9 +48,13 @@ export function linkOf(
       ...(signal && { signal }),
     });
     // A read waits for a partition that does not exist yet.
-    await partition.query('run', { kind: 'lock.holder', name: '-' } as Call, rest());
+    await partition.query('run', { kind: 'lock.holder', name: '-' } as OperationCall, rest());
     if (version === 3) {
-      const asking = partition.query('run', { kind: idle.kind, call: copy } as Call, rest());
+      const asking = partition.query(
+        'run',
+        { kind: idle.kind, call: copy } as OperationCall,
+        rest(),
+      );
       const found = await asking.catch(ofEarlierRelease);
       if (found) return (found as { readonly result: unknown }).result;
     }
@@ -77,7 +84,7 @@ export function linkOf(
 /** @throws INVALID_ARGUMENT, UNKNOWN_PARTITION */
 export function partitionOf(
   node: KommanderNode,
-  machine: Machine<State, Call, unknown, Queries>,
+  machine: Machine<State, OperationCall, unknown, Queries>,
   partitionId: PartitionId | undefined,
 ): NodeLink['partition'] {
   if (partitionId !== undefined) return node.partition(partitionId, machine);

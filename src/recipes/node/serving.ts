@@ -7,7 +7,7 @@ import { type Clock, isKommanderError, KommanderError, type KommanderNode } from
 import { answerText } from '../calls/following.ts';
 import { waitFor } from '../calls/waiting.ts';
 import type { ReadOptions } from '../library.ts';
-import { aName, type Call, optionsCheck } from '../operation.ts';
+import { aName, type OperationCall, optionsCheck } from '../operation.ts';
 import { emptyState } from '../state.ts';
 import { idleResult, recipeMachine, runQuery, servedOperations } from './machine.ts';
 import { idOf, linkOf, type NodeContext, type NodeLink, partitionOf } from './partition.ts';
@@ -23,7 +23,7 @@ export interface ServedRecipes {
 }
 
 export interface CheckedCall {
-  readonly call: Call & { readonly name: string };
+  readonly call: OperationCall & { readonly name: string };
   readonly isCommand: boolean;
 }
 
@@ -36,7 +36,7 @@ export function serveRecipes(node: KommanderNode, clock: Clock): ServedRecipes {
   const link = linkOf(node, partitionOf(node, recipeMachine, undefined), clock, 2);
   let running: Running | undefined;
 
-  async function query(call: Call, options?: ReadOptions): Promise<unknown> {
+  async function query(call: OperationCall, options?: ReadOptions): Promise<unknown> {
     // Another node may have created the partition just now.
     if (idOf(link) === undefined && options?.consistency !== 'local') await node.read(0, options);
     return idOf(link) === undefined ? runQuery(emptyState(), call) : link.query(call, options);
@@ -94,7 +94,7 @@ export function checkedCall(given: unknown): CheckedCall {
  */
 export async function awaitChange(
   context: NodeContext,
-  { call, unlike }: { readonly call: Call; readonly unlike: string },
+  { call, unlike }: { readonly call: OperationCall; readonly unlike: string },
   limits: { readonly timeoutMs: number; readonly signal: AbortSignal },
 ): Promise<unknown> {
   const { clock } = context;

@@ -10,8 +10,15 @@ import type { LeaseRequest } from '../leases/table.ts';
 import { errorText, isKommanderError } from '../library.ts';
 import { aNumber, optionsCheck } from '../operation.ts';
 import { aRetries, exchange, type Grant, usualRetries } from './exchange.ts';
+import {
+  changeOf,
+  noteChange,
+  noteGrant,
+  roomOf,
+  type WorkerState,
+  workUnderLease,
+} from './lease-work.ts';
 import { size } from './operations.ts';
-import { type Crew, changeOf, noteChange, noteGrant, roomOf, runShift } from './shift.ts';
 import type { JobHandler, QueueWorker, WorkOptions } from './types.ts';
 
 /** Milliseconds after an error that the retries of a write have not overcome. */
@@ -37,7 +44,7 @@ export function startWorker<Value>(
   context.closed.throwIfAborted();
   const { attempts = usualRetries.attempts, backoffMs = usualRetries.backoffMs } = options;
   const stopping = new AbortController();
-  const crew: Crew<Value> = {
+  const worker: WorkerState<Value> = {
     context,
     request: { ...request, attempts, backoffMs },
     handler,
@@ -51,9 +58,9 @@ export function startWorker<Value>(
     change: undefined,
   };
   const givingUp = new AbortController();
-  onAbort(stopping.signal, () => noteChange(crew));
+  onAbort(stopping.signal, () => noteChange(worker));
   const stopListening = onAbort(context.closed, () => void stop());
-  const ended = Promise.all([keepWorking(crew, givingUp.signal), keepLooking(crew)]);
+  const ended = Promise.all([keepWorking(worker, givingUp.signal), keepLooking(worker)]);
 
   async function stop(patience?: PatienceOptions): Promise<void> {
     await stopPatiently(context, { stopping, givingUp, ended }, patience);
@@ -66,56 +73,59 @@ export function startWorker<Value>(
 }
 
 /** Resolves when the worker is stopped and its shifts have ended. */
-async function keepWorking<Value>(crew: Crew<Value>, givingUp: AbortSignal): Promise<void> {
+async function keepWorking<Value>(
+  worker: WorkerState<Value>,
+  givingUp: AbortSignal,
+): Promise<void> {
   const shifts = new Set<Promise<unknown>>();
-  while (!crew.stopping.aborted) {
-    if (roomOf(crew) === 0) {
-      await changeOf(crew);
+  while (!worker.stopping.aborted) {
+    if (roomOf(worker) === 0) {
+      await changeOf(worker);
       continue;
     }
-    const holding = await firstJobs(crew);
+    const holding = await firstJobs(worker);
     if (holding === undefined) continue;
     const stopListening = onAbort(givingUp, holding.forget);
-    const shift: Promise<unknown> = runShift(crew, holding).finally(() => {
+    const work: Promise<unknown> = workUnderLease(worker, holding).finally(() => {
       stopListening();
-      shifts.delete(shift);
+      shifts.delete(work);
     });
-    shifts.add(shift);
+    shifts.add(work);
     // The handlers of a lost lease may take long to end, and must not hold up the others.
     await abortOf(holding.lease.signal);
   }
   await Promise.all(shifts);
 }
 
-async function firstJobs<Value>(crew: Crew<Value>): Promise<Holding<Grant> | undefined> {
-  const { context, request } = crew;
-  const asked = { ...request, token: 0, turn: 0, done: [], failed: [], count: roomOf(crew) };
+async function firstJobs<Value>(worker: WorkerState<Value>): Promise<Holding<Grant> | undefined> {
+  const { context, request } = worker;
+  const asked = { ...request, token: 0, turn: 0, done: [], failed: [], count: roomOf(worker) };
   try {
     const write = () => send(context, exchange, asked);
     const holding = await obtain(context, { ...request, options: undefined }, write);
-    if (holding === undefined) noteGrant(crew, { ready: 0, wasEmpty: true });
+    if (holding === undefined) noteGrant(worker, { ready: 0, wasEmpty: true });
     return holding;
   } catch (error) {
-    crew.report(error);
-    await sleep(context.clock, pauseMs, crew.stopping);
+    worker.report(error);
+    await sleep(context.clock, pauseMs, worker.stopping);
     return undefined;
   }
 }
 
 /** Watches the queue whenever the last exchange has left no job in it. */
-async function keepLooking<Value>(crew: Crew<Value>): Promise<void> {
-  const { context, stopping, request } = crew;
+async function keepLooking<Value>(worker: WorkerState<Value>): Promise<void> {
+  const { context, stopping, request } = worker;
   const { name } = request;
   const look = async (signal: AbortSignal): Promise<true | undefined> => {
     const hasJob = async (consistency: 'local' | 'linearizable'): Promise<boolean> =>
       (await ask(context, size, { name }, { consistency, signal })).ready > 0;
     // A replica that is behind would cause one useless write after the other.
-    const isReady = (await hasJob('local')) && (!crew.wasEmpty || (await hasJob('linearizable')));
+    const isReady = (await hasJob('local')) && (!worker.wasEmpty || (await hasJob('linearizable')));
     return isReady || undefined;
   };
   while (!stopping.aborted) {
-    if (crew.isReady) {
-      await changeOf(crew);
+    if (worker.isReady) {
+      await changeOf(worker);
       continue;
     }
     try {
@@ -125,8 +135,8 @@ async function keepLooking<Value>(crew: Crew<Value>): Promise<void> {
       // The next exchange reports what is wrong.
       await sleep(context.clock, pauseMs, stopping);
     }
-    crew.isReady = true;
-    noteChange(crew);
+    worker.isReady = true;
+    noteChange(worker);
   }
 }
 
@@ -135,7 +145,7 @@ function reporterOf<Value>(
   context: Context,
   name: string,
   { onError }: WorkOptions<Value>,
-): Crew<Value>['report'] {
+): WorkerState<Value>['report'] {
   let lastText = '';
   const warn = (error: unknown): void => {
     const text = `a worker of the queue "${name}" has met an error: ${errorText(error)}`;

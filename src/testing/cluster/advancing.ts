@@ -2,7 +2,7 @@
 // nodes run whenever a timer of a service is due, so that timers can set further timers.
 
 import { invalidArgument } from '../../base/errors.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { excuseLateness } from '../../node/ticker.ts';
 import { Role } from '../../raft/types.ts';
 import type { PacedTime } from './paced-time.ts';
@@ -18,7 +18,7 @@ const stopsMax = 500;
 /** @throws INVALID_ARGUMENT */
 export async function advance(
   time: PacedTime,
-  hosts: () => readonly Host[],
+  hosts: () => readonly Layers[],
   ms: number,
 ): Promise<void> {
   if (!Number.isSafeInteger(ms) || ms < 0)
@@ -40,7 +40,7 @@ export async function advance(
 }
 
 /** @returns the milliseconds until the next timer is due; infinite if there is none to stop for */
-async function fireDueTimers(time: PacedTime, hosts: () => readonly Host[]): Promise<number> {
+async function fireDueTimers(time: PacedTime, hosts: () => readonly Layers[]): Promise<number> {
   for (let waitedMs = 0; waitedMs < unskippedMs; waitedMs += await time.step()) {
     const idleMs = (await firstDueMs(hosts())) - time.clock.wallMs();
     if (idleMs > 0) return idleMs;
@@ -48,7 +48,7 @@ async function fireDueTimers(time: PacedTime, hosts: () => readonly Host[]): Pro
   return Number.POSITIVE_INFINITY;
 }
 
-async function firstDueMs(hosts: readonly Host[]): Promise<number> {
+async function firstDueMs(hosts: readonly Layers[]): Promise<number> {
   let firstMs = Number.POSITIVE_INFINITY;
   for (const { replicas } of hosts) {
     for (const { raft, machine, stopped } of replicas.partitions.values()) {

@@ -27,7 +27,7 @@ export interface PacedTime {
 
 export function pacedTime(): PacedTime {
   const time = virtualClock({ wallMs: systemClock.wallMs() });
-  const processHold = systemClock.keepAlive?.();
+  const keepAlive = systemClock.keepAlive?.();
   let deferredCount = 0;
   let timer = systemClock.setTimer(stepMs, pace);
 
@@ -60,7 +60,7 @@ export function pacedTime(): PacedTime {
     skip: (ms) => time.stall(ms),
     stop() {
       timer.cancel();
-      processHold?.cancel();
+      keepAlive?.cancel();
     },
   };
 }

@@ -4,9 +4,9 @@
 import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
 import { settingsOf } from '../../base/option-table.ts';
 import { dueNames } from '../../node/control/index.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
-import { openHost } from '../../node/opening.ts';
+import { openLayers } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
@@ -32,7 +32,7 @@ interface Seat {
   readonly endpoint: Endpoint;
   readonly wal: Wal;
   options: TestNodeOptions;
-  running: { readonly node: KommanderNode; readonly host: Host } | undefined;
+  running: { readonly node: KommanderNode; readonly host: Layers } | undefined;
   /** The start or stop in progress. */
   change: Promise<unknown> | undefined;
   isIsolated: boolean;
@@ -179,7 +179,7 @@ async function start(
     ? { members }
     : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
   const all = { ...place, ...options, nodeId, listen: seat.endpoint, wal: seat.wal };
-  const opening = openHost(
+  const opening = openLayers(
     { ...all, transport: network.transport(), clock: time.clock } as NodeOptions,
     nodeOf,
   ).then((host) => {

@@ -6,7 +6,7 @@ import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type {
@@ -118,7 +118,7 @@ export interface Life {
   /** Its node was removed from the cluster and has stopped. */
   isRemoved: boolean;
   /** Both are undefined until the node is open. */
-  host: Host | undefined;
+  host: Layers | undefined;
   node: KommanderNode | undefined;
 }
 

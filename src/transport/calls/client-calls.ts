@@ -110,7 +110,7 @@ interface CallsState {
 }
 
 /** A request on its way through the RPC library. */
-interface Call {
+interface PendingRequest {
   readonly request: HttpRequest;
   readonly response: HttpResponse;
   readonly handler: UniversalHandler;
@@ -191,7 +191,7 @@ function dataRequestBytesMax({ calls }: ClientCallsContext): number {
   return Math.ceil((calls.entryBytesMax * 4) / 3) + plainRequestBytesMax;
 }
 
-async function answerCall(state: CallsState, call: Call): Promise<void> {
+async function answerCall(state: CallsState, call: PendingRequest): Promise<void> {
   const { request, response, handler } = call;
   const { held, limits } = state;
   const timeout = { clock: state.context.clock, timeoutMs: limits.clientMsMax };
@@ -221,7 +221,7 @@ async function answerCall(state: CallsState, call: Call): Promise<void> {
   await universalResponseToNodeResponse(withPlainMessage(answer), response);
 }
 
-async function answerStream(state: CallsState, call: Call): Promise<void> {
+async function answerStream(state: CallsState, call: PendingRequest): Promise<void> {
   const { request, response, handler } = call;
   const { streamsMax, clientMsMax } = state.limits;
   const given = universalRequestOf(call);
@@ -243,7 +243,7 @@ async function answerStream(state: CallsState, call: Call): Promise<void> {
  * client names, which may be invalid: Node's own HTTP/2 leaves out the brackets of an IPv6 address.
  * No call needs the host, so it is replaced.
  */
-function universalRequestOf({ request, response }: Call): UniversalServerRequest {
+function universalRequestOf({ request, response }: PendingRequest): UniversalServerRequest {
   const host = 'kommander';
   if ('authority' in request) Object.defineProperty(request, 'authority', { value: host });
   else request.headers.host = host;
@@ -252,7 +252,7 @@ function universalRequestOf({ request, response }: Call): UniversalServerRequest
 
 async function* admittedBody(
   { admit, context }: CallsState,
-  { request, handler, contextValues }: Call & { readonly contextValues: ContextValues },
+  { request, handler, contextValues }: PendingRequest & { readonly contextValues: ContextValues },
   whole: Promise<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
   let body: Uint8Array;
@@ -290,7 +290,7 @@ function refusedBody(error: KommanderError): AsyncIterable<Uint8Array> {
   return { [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(callError(error)) }) };
 }
 
-function closeOf(response: Call['response']): Promise<void> {
+function closeOf(response: PendingRequest['response']): Promise<void> {
   return new Promise((resolve) => {
     response.once('close', resolve);
   });

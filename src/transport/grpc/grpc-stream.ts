@@ -47,7 +47,7 @@ const sessionStreamsMax = 4;
 const streamCounts: WeakMap<Http2Session, number> = new WeakMap();
 
 /** One stream, from its handshake to its end. */
-interface Call {
+interface PeerStream {
   readonly gate: PeerGate;
   readonly stream: ServerHttp2Stream;
   /** For the trailers. */
@@ -69,7 +69,7 @@ export function takeGrpcStream(
     const headers = { ':status': 415, 'accept-post': 'application/grpc' };
     return answerAndClose(stream, headers, 'POST a stream of application/grpc');
   }
-  const call: Call = {
+  const call: PeerStream = {
     gate,
     stream,
     status: grpcStatus.ok,
@@ -107,7 +107,7 @@ function countStream(stream: ServerHttp2Stream): void {
 }
 
 /** Begins the response. The trailers follow the last event, even if the peer is still sending. */
-function answer(call: Call): void {
+function answer(call: PeerStream): void {
   const { gate, stream } = call;
   stream.respond(
     { ':status': 200, 'content-type': grpcContentType, 'grpc-accept-encoding': 'identity' },
@@ -126,7 +126,7 @@ function answer(call: Call): void {
 }
 
 /** Asks the caller to prove that it has a secret. Until then its handshake is not checked. */
-function ask(call: Call, challenge: Challenge): void {
+function ask(call: PeerStream, challenge: Challenge): void {
   const { gate, stream } = call;
   const { context, settings, security } = gate.node;
   const secrets = must(security.secrets, 'callers are asked for a secret that is shared');
@@ -153,7 +153,7 @@ function ask(call: Call, challenge: Challenge): void {
   stream.write(challengedEvent(challenge.nonce));
 }
 
-function judge(call: Call, handshake: Handshake): void {
+function judge(call: PeerStream, handshake: Handshake): void {
   const { gate, stream, proven } = call;
   gate.judge(sessionOf(stream), { handshake, secret: proven?.secret }, (error) => {
     if (gate.isClosed || stream.destroyed || stream.closed) return;
@@ -162,7 +162,7 @@ function judge(call: Call, handshake: Handshake): void {
   });
 }
 
-function accept(call: Call, handshake: Handshake): void {
+function accept(call: PeerStream, handshake: Handshake): void {
   const { gate, stream, proven } = call;
   const { context, settings } = gate.node;
   const checker = proven && new FrameChecker(frameKey(proven.secret, proven.transcript));
@@ -199,7 +199,7 @@ function accept(call: Call, handshake: Handshake): void {
 
 /** Passes a chunk to the splitter. A caller that sends malformed data is disconnected. */
 function takeBytes(
-  call: Call,
+  call: PeerStream,
   splitter: MessageSplitter,
   { chunk, peer }: { readonly chunk: Uint8Array; readonly peer: NodeId | undefined },
 ): void {
@@ -217,7 +217,7 @@ function takeBytes(
   }
 }
 
-function refuse(call: Call, peer: NodeId | undefined, error: KommanderError): void {
+function refuse(call: PeerStream, peer: NodeId | undefined, error: KommanderError): void {
   call.gate.countRefused(call.stream.session, peer, error);
   call.status = statusOfRefusal[error.code] ?? grpcStatus.failedPrecondition;
   call.message = `${error.code}: ${error.message}`;
@@ -234,7 +234,7 @@ const statusOfRefusal: Readonly<Partial<Record<string, number>>> = {
  * Sends the reason, and closes the stream and then the session: a refused caller has no further use
  * for it.
  */
-function endWithEvent({ gate, stream, proven }: Call, error: KommanderError): void {
+function endWithEvent({ gate, stream, proven }: PeerStream, error: KommanderError): void {
   gate.closeAfter(stream);
   stream.end(refusedEvent(error, proven));
 }

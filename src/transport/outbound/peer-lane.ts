@@ -74,9 +74,9 @@ export interface LaneOptions {
 export class PeerLane {
   readonly #node: NetworkNode;
   readonly #options: LaneOptions;
-  #present: Attempt | undefined;
+  #present: ConnectAttempt | undefined;
   /** Replaces the present connection once it is accepted. */
-  #successor: Attempt | undefined;
+  #successor: ConnectAttempt | undefined;
   #isClosed = false;
   /** Attempts since the last stable connection. */
   #failureCount = 0;
@@ -139,7 +139,7 @@ export class PeerLane {
     this.#successor = undefined;
   }
 
-  #connect(): Attempt {
+  #connect(): ConnectAttempt {
     const { context, settings } = this.#node;
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
       this.#lose(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
@@ -150,11 +150,16 @@ export class PeerLane {
       retiring: () => this.#replace(attempt),
       lost: (reason) => this.#lose(attempt, reason),
     });
-    const attempt: Attempt = { connection, deadline, isOutdated: false, accepted: undefined };
+    const attempt: ConnectAttempt = {
+      connection,
+      deadline,
+      isOutdated: false,
+      accepted: undefined,
+    };
     return attempt;
   }
 
-  #accept(attempt: Attempt, answer: AcceptedHandshake): void {
+  #accept(attempt: ConnectAttempt, answer: AcceptedHandshake): void {
     if (!this.#isCurrent(attempt)) return;
     const { context, counters } = this.#node;
     const error = this.#mismatch(answer);
@@ -176,7 +181,7 @@ export class PeerLane {
   }
 
   /** Events of replaced connections are ignored. */
-  #isCurrent(attempt: Attempt): boolean {
+  #isCurrent(attempt: ConnectAttempt): boolean {
     return attempt === this.#present || attempt === this.#successor;
   }
 
@@ -184,7 +189,7 @@ export class PeerLane {
    * Replaces a connection that is to be closed. A young connection is kept until it is lost: if the
    * peer asks this of every connection, the node would reconnect without end.
    */
-  #replace(attempt: Attempt): void {
+  #replace(attempt: ConnectAttempt): void {
     const { context, settings } = this.#node;
     const readySinceMs = attempt.accepted?.atMs ?? Number.POSITIVE_INFINITY;
     const ageMs = context.clock.monotonicMs() - readySinceMs;
@@ -214,7 +219,7 @@ export class PeerLane {
     );
   }
 
-  #refuse(attempt: Attempt, error: KommanderError): void {
+  #refuse(attempt: ConnectAttempt, error: KommanderError): void {
     if (!this.#isCurrent(attempt)) return;
     if (isPostponed(error.details.code)) return this.#lose(attempt, error.message);
     const { context, counters, refusals } = this.#node;
@@ -226,7 +231,7 @@ export class PeerLane {
   }
 
   /** Called for every sign that a connection is lost; only the first one counts. */
-  #lose(attempt: Attempt, reason: string): void {
+  #lose(attempt: ConnectAttempt, reason: string): void {
     if (!this.#isCurrent(attempt)) return;
     const { context, settings, counters } = this.#node;
     const readySinceMs = attempt.accepted?.atMs;
@@ -251,7 +256,7 @@ export class PeerLane {
     this.#options.onChange({ isReady: false, reason });
   }
 
-  #forget(attempt: Attempt): void {
+  #forget(attempt: ConnectAttempt): void {
     attempt.deadline.cancel();
     this.#node.counters.framesDropped += attempt.connection.waitingCount;
     attempt.connection.close();
@@ -259,7 +264,7 @@ export class PeerLane {
 }
 
 /** An attempt to connect. Once the peer has accepted it, it is the connection of the lane. */
-interface Attempt {
+interface ConnectAttempt {
   readonly connection: Connection;
   /** For the attempt to connect, handshake included. */
   readonly deadline: Timer;

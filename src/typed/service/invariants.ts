@@ -5,7 +5,7 @@
 import { assert } from '../../base/assert.ts';
 import { recordBytes } from './journal.ts';
 import { JournalTally, type RecordKind } from './journal-tally.ts';
-import { isMarks, isUpgraded, leapCountMax, type Marks } from './marks.ts';
+import { gapCountMax, isMarks, isUpgraded, type Marks } from './marks.ts';
 import type { ServiceStore } from './store.ts';
 
 type Kept = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
@@ -21,10 +21,10 @@ export function checkServiceInvariants(store: Kept): void {
 function checkMarks(marks: Marks): void {
   const { lastPosition, leaps, droppedEvents, droppedRefusals } = marks;
   assert(isMarks(marks), 'Invariant: a restore would accept the marks');
-  assert(leaps.length <= leapCountMax, 'Invariant: leaps.length <= leapCountMax');
+  assert(leaps.length <= gapCountMax, 'Invariant: leaps.length <= gapCountMax');
   for (const [at, { after, through }] of leaps.entries()) {
-    assert(after < through, 'Invariant: a leap goes forward');
-    assert(through <= (leaps[at + 1]?.through ?? lastPosition), 'Invariant: leaps are in order');
+    assert(after < through, 'Invariant: a gap goes forward');
+    assert(through <= (leaps[at + 1]?.through ?? lastPosition), 'Invariant: gaps are in order');
   }
   for (const { value } of [...droppedEvents, ...droppedRefusals])
     assert(value <= lastPosition, 'Invariant: only what was recorded is dropped');

@@ -7,7 +7,7 @@ import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
 import {
   type Consumer,
-  forgetLeaps,
+  forgetGaps,
   isUpgraded,
   type Marks,
   nextPosition,
@@ -90,7 +90,7 @@ function trim(
     journal.dropThrough(through, kind);
     noteDropped(marks.droppedEvents, allHashes, last.event);
     noteDropped(marks.droppedRefusals, allHashes, last.refusal);
-    forgetLeaps(marks, last.event);
+    forgetGaps(marks, last.event);
   }
   return timeMs + Math.min(keptMs, trimPauseMs);
 }

@@ -15,8 +15,8 @@ import { consumerCall } from './consumers.ts';
 import { callType, encodeCall } from './formats.ts';
 import {
   firstMarks,
-  forgetLeaps,
-  leapCountMax,
+  forgetGaps,
+  gapCountMax,
   type Marks,
   mergedMarks,
   noteDropped,
@@ -55,19 +55,19 @@ test('a merge that is repeated gives the same marks', () => {
 test('the cursor of an idle range stays valid through merges while other records are dropped', () => {
   const marks = awayAndBack(awayAndBack(firstMarks()));
   noteDropped(marks.droppedEvents, allHashes, 15);
-  forgetLeaps(marks, 15);
+  forgetGaps(marks, 15);
   assert.deepEqual(
     [1, 5, 11, 22].map((at) => startAt(marks, at)),
     [21, 'lost', 21, 'lost'],
   );
-  forgetLeaps(marks, 22);
+  forgetGaps(marks, 22);
   assert.deepEqual(marks.leaps, []);
 });
 
-test('the cursors of more leaps than are kept count as dropped', () => {
+test('the cursors of more gaps than are kept count as dropped', () => {
   let marks = firstMarks();
-  for (let count = 0; count <= leapCountMax; count++) marks = awayAndBack(marks);
-  assert.equal(marks.leaps.length, leapCountMax);
+  for (let count = 0; count <= gapCountMax; count++) marks = awayAndBack(marks);
+  assert.equal(marks.leaps.length, gapCountMax);
   assert.deepEqual(
     [1, 11].map((at) => startAt(marks, at)),
     ['dropped', marks.lastPosition],

@@ -28,7 +28,7 @@ export interface Stretch extends SpanRange {
 }
 
 /** No record and no cursor of these hashes has a position between the two. */
-export type Leap = Stretch;
+export type PositionGap = Stretch;
 
 /** The kinds of records that subscribers read, and that the bounds of the journal drop. */
 export type ReadKind = 'event' | 'refusal';
@@ -85,13 +85,13 @@ export interface Marks {
   /** The position of the last event that was dropped; 0 for hashes that a split has taken. */
   readonly droppedEvents: Spans;
   readonly droppedRefusals: Spans;
-  /** Ascending by `through`. */
-  leaps: Leap[];
+  /** The gaps, under their stored name, ascending by `through`. */
+  leaps: PositionGap[];
   /** Ascending by name. */
   consumers: Consumer[];
 }
 
-export const leapCountMax = 256;
+export const gapCountMax = 256;
 
 /**
  * Log indexes skip at least twice this many in a restore or recovery. Positions follow them, so
@@ -123,26 +123,26 @@ export function upgradeMarks(marks: Marks): void {
 
 /** The position for a record of the entry at `index`. */
 export function nextPosition(marks: Marks, index: LogIndex): number {
-  if (index - marks.lastPosition >= gapLengthMin) leapTo(marks, index);
+  if (index - marks.lastPosition >= gapLengthMin) skipTo(marks, index);
   return ++marks.lastPosition;
 }
 
-function leapTo(marks: Marks, through: number): void {
+function skipTo(marks: Marks, through: number): void {
   const { lastPosition: after, leaps } = marks;
   if (through <= after) return;
   for (const range of ownedRanges(marks)) leaps.push({ ...range, after, through });
   marks.lastPosition = through;
-  limitLeaps(marks);
+  limitGaps(marks);
 }
 
-/** Without its leap, a cursor could be from a lost history, so it counts as too old. */
-function limitLeaps(marks: Marks): void {
-  for (const leap of marks.leaps.splice(0, marks.leaps.length - leapCountMax))
-    noteDropped(marks.droppedEvents, leap, leap.through);
+/** Without its gap, a cursor could be from a lost history, so it counts as too old. */
+function limitGaps(marks: Marks): void {
+  for (const gap of marks.leaps.splice(0, marks.leaps.length - gapCountMax))
+    noteDropped(marks.droppedEvents, gap, gap.through);
 }
 
-/** Forgets the leaps whose cursors have missed the event at `dropped`, even after further leaps. */
-export function forgetLeaps(marks: Marks, dropped: number): void {
+/** Forgets the gaps whose cursors have missed the event at `dropped`, even after further leaps. */
+export function forgetGaps(marks: Marks, dropped: number): void {
   const continued = new Set<number>();
   const kept = marks.leaps.toReversed().filter(({ after, through }) => {
     const isNeeded = through >= dropped || continued.has(through);
@@ -163,10 +163,10 @@ export function ownedRanges({ droppedEvents }: Marks, within: SpanRange = allHas
   return piecesOf(owned).flatMap(({ value, ...range }) => (value === 0 ? [] : [range]));
 }
 
-/** Moves the positions that are at or within a leap to its end, which skips no record. */
-export function passLeaps(positions: Spans, leaps: readonly Leap[]): void {
-  for (const leap of leaps)
-    update(positions, leap, (at) => (at >= leap.after ? Math.max(at, leap.through) : at));
+/** Moves the positions that are at or within a gap to its end, which skips no record. */
+export function passGaps(positions: Spans, leaps: readonly PositionGap[]): void {
+  for (const gap of leaps)
+    update(positions, gap, (at) => (at >= gap.after ? Math.max(at, gap.through) : at));
 }
 
 /** The marks of the hashes in `range`, or with `isRest` of all others. */
@@ -192,7 +192,7 @@ export function splitMarks(
     origins: only(marks.origins, allHashes),
     droppedEvents: cut(marks.droppedEvents),
     droppedRefusals: cut(marks.droppedRefusals),
-    leaps: marks.leaps.flatMap((leap) => kept.flatMap((each) => leapWithin(leap, each))),
+    leaps: marks.leaps.flatMap((gap) => kept.flatMap((each) => stretchWithin(gap, each))),
     consumers: marks.consumers.map(({ name, isHold, positions, claims, guarded, deliveries }) => ({
       name,
       isHold,
@@ -209,14 +209,14 @@ function deliveriesWithin({ failures, losses }: Deliveries, ranges: SpanRange[])
     failures: failures.filter(({ hash }) =>
       ranges.some((it) => it.fromHash <= hash && hash < it.endHash),
     ),
-    losses: losses.flatMap((loss) => ranges.flatMap((range) => leapWithin(loss, range))),
+    losses: losses.flatMap((loss) => ranges.flatMap((range) => stretchWithin(loss, range))),
   };
 }
 
-export function leapWithin<Part extends Stretch>(leap: Part, range: SpanRange): Part[] {
-  const fromHash = Math.max(leap.fromHash, range.fromHash);
-  const endHash = Math.min(leap.endHash, range.endHash);
-  return fromHash < endHash ? [{ ...leap, fromHash, endHash }] : [];
+export function stretchWithin<Part extends Stretch>(gap: Part, range: SpanRange): Part[] {
+  const fromHash = Math.max(gap.fromHash, range.fromHash);
+  const endHash = Math.min(gap.endHash, range.endHash);
+  return fromHash < endHash ? [{ ...gap, fromHash, endHash }] : [];
 }
 
 /** The marks after `target` has taken `range` from `source`. A repetition changes nothing. */
@@ -229,14 +229,14 @@ export function mergedMarks(
   const other = splitMarks(source, { range, isRest: false });
   if (isUpgraded(other)) upgradeMarks(marks);
   const highest = Math.max(marks.lastPosition, other.lastPosition);
-  // A side that has had no record since a restore has yet to leap over the lost positions.
+  // A side that has had no record since a restore has yet to skip the lost positions.
   const through = sourceIndex - highest >= gapLengthMin ? sourceIndex : highest;
-  for (const side of [marks, other]) leapTo(side, through);
+  for (const side of [marks, other]) skipTo(side, through);
   for (const name of ['origins', 'droppedEvents', 'droppedRefusals'] as const)
     overlay(marks[name], range, other[name]);
   marks.leaps.push(...other.leaps);
   marks.leaps.sort((one, next) => one.through - next.through || one.fromHash - next.fromHash);
-  limitLeaps(marks);
+  limitGaps(marks);
   for (const consumer of other.consumers) {
     const own = consumerIn(marks, consumer.name);
     if (own === undefined) addConsumer(marks, consumer);

@@ -16,10 +16,10 @@ import {
   consumerIn,
   type Deliveries,
   firstPosition,
-  type Leap,
-  leapWithin,
   type Marks,
-  passLeaps,
+  type PositionGap,
+  passGaps,
+  stretchWithin,
 } from './marks.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 
@@ -56,7 +56,7 @@ export interface Page {
   /** The positions after which the page begins; 0 outside the range. */
   readonly positions: Spans;
   readonly origins: Spans;
-  readonly leaps: readonly Leap[];
+  readonly leaps: readonly PositionGap[];
   /** Records of the same position are in the same page. */
   readonly records: readonly JournalRecord[];
   readonly through: number;
@@ -102,7 +102,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   return {
     positions: start.positions,
     origins: only(marks.origins, range),
-    leaps: marks.leaps.flatMap((leap) => leapWithin(leap, range)),
+    leaps: marks.leaps.flatMap((gap) => stretchWithin(gap, range)),
     records,
     through: isLast ? marks.lastPosition : through,
     isLast,
@@ -121,9 +121,9 @@ export function startOf(
   const isLost =
     piecesOf(given, range).some(({ value }) => value > lastPosition) ||
     leaps
-      .flatMap((leap) => leapWithin(leap, range))
-      .some((leap) =>
-        piecesOf(given, leap).some(({ value }) => leap.after < value && value < leap.through),
+      .flatMap((gap) => stretchWithin(gap, range))
+      .some((gap) =>
+        piecesOf(given, gap).some(({ value }) => gap.after < value && value < gap.through),
       );
   if (isLost) return 'lost';
   const dropped = only(marks.droppedEvents, range);
@@ -132,7 +132,7 @@ export function startOf(
   overlay(positions, range, dropped, (position, oldest) => {
     return position || { first: firstPosition, oldest, now: lastPosition }[from];
   });
-  passLeaps(positions, leaps);
+  passGaps(positions, leaps);
   const pieces = piecesOf(positions, range);
   if (pieces.some((piece) => piecesOf(dropped, piece).some(({ value }) => value > piece.value)))
     return 'dropped';

@@ -140,8 +140,8 @@ async function writeDirectly(
       }
       at += blocks.length;
     }
-    // A write further on, such as a witness, must not make the next append read its block from the
-    // disk.
+    // A write further on, such as a sync proof, must not make the next append read its block from
+    // the disk.
     if (tail !== undefined && position > blockEnd(tail.end)) file.tail = tail;
   } finally {
     buffers.push(buffer);

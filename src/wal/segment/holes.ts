@@ -6,7 +6,7 @@
 import { blockBytes, blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile } from '../files/files.ts';
 import type { SegmentStore } from './store.ts';
-import { witnessOffset } from './witness.ts';
+import { syncProofOffset } from './sync-proof.ts';
 
 /** Batches are long from this average size on; in small segments, from a 128th of one. */
 const longBytesMax = 131_072;
@@ -23,10 +23,10 @@ export function wantsHoles(store: SegmentStore): boolean {
 
 /**
  * Gives a new file its size, and allocates only what must be writable on a full disk: the block of
- * the first record, and those of the witness and the trailer.
+ * the first record, and those of the sync proof and the trailer.
  */
 export async function allocateEnds(file: StoredFile, byteLength: number): Promise<void> {
-  const offset = witnessOffset(byteLength);
+  const offset = syncProofOffset(byteLength);
   await file.write([new Uint8Array(blockBytes)], 0);
   await file.write([new Uint8Array(byteLength - offset)], offset);
   await file.sync();
@@ -45,7 +45,7 @@ export function fillAhead(
   const longBytes = longBytesOf(store);
   if (4 * Math.max(store.batchBytes, end - store.endOffset) >= longBytes) return undefined;
   const from = blockEnd(end);
-  store.filledOffset = Math.min(blockEnd(from + 2 * longBytes), witnessOffset(file.byteLength));
+  store.filledOffset = Math.min(blockEnd(from + 2 * longBytes), syncProofOffset(file.byteLength));
   if (from >= store.filledOffset) return undefined;
   return file.write([new Uint8Array(store.filledOffset - from)], from);
 }

@@ -28,7 +28,7 @@ export const recordAlignment = 8;
 const formatVersion = 1;
 
 export const StreamKind = {
-  /** Without a body: the store was closed properly, or a witness. */
+  /** Without a body: the store was closed properly, or a sync proof. */
   closed: 1,
   hardState: 2,
   base: 3,

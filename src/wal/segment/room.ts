@@ -20,7 +20,7 @@ import {
   segmentOf,
 } from './store.ts';
 import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './summary.ts';
-import { removeWitness } from './witness.ts';
+import { removeSyncProof } from './sync-proof.ts';
 
 const draftName = 'spare.draft';
 /** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
@@ -123,7 +123,7 @@ export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
   store.isExhausted = false;
   store.endOffset = 0;
   store.filledOffset = 0;
-  store.witness = { unprovenBatch: undefined, isWritten: false };
+  store.syncProof = { unprovenBatch: undefined, isWritten: false };
 }
 
 function reserveBytesOf({ segmentBytes }: SegmentStore): number {
@@ -276,8 +276,8 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
     if (!isHoleRefused(store, error)) throw error;
     hasFooter = false;
   }
-  if (store.witness.isWritten)
-    await removeWitness(file, hasFooter ? offset + body.byteLength : offset);
+  if (store.syncProof.isWritten)
+    await removeSyncProof(file, hasFooter ? offset + body.byteLength : offset);
   if (!hasFooter) return;
   await file.write([trailer], last.byteLength - trailerBytes);
   last.summary = undefined;

@@ -14,7 +14,7 @@ import {
   tryReadRecord,
 } from './record.ts';
 import { emptySummary, noteRecord, type SegmentEnd, type SegmentSummary } from './summary.ts';
-import { witnessOffset } from './witness.ts';
+import { syncProofOffset } from './sync-proof.ts';
 
 export interface ScannedSegment extends SegmentEnd {
   readonly summary: SegmentSummary;
@@ -121,7 +121,7 @@ export interface Leftovers {
   /** The highest batch that one of these records says was synced, or 0. */
   readonly syncedBatch: number;
   /**
-   * The offset after the last record that is not the witness, or the place itself if there are
+   * The offset after the last record that is not the sync proof, or the place itself if there are
    * none.
    */
   readonly endOffset: number;
@@ -149,8 +149,9 @@ export function leftoversIn(
     if (knownBatch !== undefined && Math.abs(record.batchNumber - knownBatch) > batchesMax)
       continue;
     syncedBatch = Math.max(syncedBatch, record.syncedBatch);
-    const isWitness = record.kind === StreamKind.closed && offset === witnessOffset(bytes.length);
-    if (!isWitness) endOffset = Math.max(endOffset, record.endOffset);
+    const isSyncProof =
+      record.kind === StreamKind.closed && offset === syncProofOffset(bytes.length);
+    if (!isSyncProof) endOffset = Math.max(endOffset, record.endOffset);
   }
   return { syncedBatch, endOffset };
 }

@@ -13,7 +13,7 @@ import type { FoundStore } from './open.ts';
 import type { PlacedMetadata, PlacedRun, SegmentPartition } from './places.ts';
 import { emptyPlacedRuns } from './places.ts';
 import type { SegmentSummary } from './summary.ts';
-import type { Witness } from './witness.ts';
+import type { SyncProof } from './sync-proof.ts';
 
 /** How many sealed segments stay open for reading. */
 const openFilesMax = 64;
@@ -69,7 +69,7 @@ export interface SegmentStore {
   lastBatch: number;
   /** Invariant: syncedBatch <= lastBatch */
   syncedBatch: number;
-  witness: Witness;
+  syncProof: SyncProof;
   /** The next segment, ready for use. */
   prepared: Segment | undefined;
   preparing: Promise<void> | undefined;
@@ -107,7 +107,7 @@ export function newStore(
     // `leftoversIn` tells the records of this store from other data by their numbers.
     lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
     syncedBatch: last?.lastBatch ?? 0,
-    witness: { unprovenBatch: last?.lastBatch, isWritten: true },
+    syncProof: { unprovenBatch: last?.lastBatch, isWritten: true },
     prepared: undefined,
     preparing: undefined,
     directoryChanges: Promise.resolve(),

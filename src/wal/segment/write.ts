@@ -42,7 +42,7 @@ import {
   syncLast,
 } from './store.ts';
 import { noteRecord, noteRun } from './summary.ts';
-import { needsWitness, writeWitness } from './witness.ts';
+import { needsSyncProof, writeSyncProof } from './sync-proof.ts';
 
 export interface OpenStore {
   readonly segments: SegmentStore;
@@ -213,8 +213,8 @@ async function appendRecords(
     await takeBack(store, file, { place, end });
     return undefined;
   }
-  if (needsWitness(store.witness, place, { from: endOffset, end }))
-    await writeWitness(file, place, end);
+  if (needsSyncProof(store.syncProof, place, { from: endOffset, end }))
+    await writeSyncProof(file, place, end);
   store.endOffset = end;
   store.batchBytes += (encoded.byteLength - store.batchBytes) / 8;
   store.lastCrc = encoded.lastCrc;
@@ -240,9 +240,9 @@ async function takeBack(
   const isFirst = store.endOffset === 0 && !store.isExhausted;
   store.isExhausted = true;
   await erase(file, store.endOffset, end);
-  // The witness gives the proof of earlier syncs that the batch would have given.
-  await writeWitness(file, place, store.endOffset);
-  store.witness.isWritten = true;
+  // The sync proof gives the proof of earlier syncs that the batch would have given.
+  await writeSyncProof(file, place, store.endOffset);
+  store.syncProof.isWritten = true;
   await syncLast(store);
   // Only the last segment may be without records. The first block of a file is never a hole.
   if (isFirst) await appendRecords(store, [closedRecord]);

@@ -1,7 +1,7 @@
 // OpenTelemetry stays in the application's thread, where its providers and the caller's context
 // are. So do the handles of services, whose meters the node's thread gets at every tick.
 
-import { followProvidersWith, leaveProviders } from '../../node/services/metrics/open-telemetry.ts';
+import { followProvidersWith, leaveProviders } from '../../node/api/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';

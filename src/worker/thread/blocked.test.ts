@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { staticDiscovery } from '../../discovery/static.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
-import { openHost } from '../../node/opening.ts';
+import { openLayers } from '../../node/opening.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
-import { holdApplying } from '../../node/replica/units/stages.ts';
+import { pauseApplying } from '../../node/replica/units/stages.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
@@ -42,19 +42,19 @@ async function ledPair(t: TestContext) {
       discovery: staticDiscovery(members),
     };
     const electionPriority = nodeId === 'a' ? 3 : 1;
-    return openHost({ nodeId, listen, clock, seed: 1, electionPriority, ...adapters }, nodeOf);
+    return openLayers({ nodeId, listen, clock, seed: 1, electionPriority, ...adapters }, nodeOf);
   });
   await clock.run(3_000);
   const hosts = await Promise.all(opening);
-  t.after(() => Promise.all([...hosts.map((host) => nodeOf(host).close()), clock.run(5_000)]));
-  return { clock, host: hosts[0] as Host };
+  t.after(() => Promise.all([...hosts.map((layers) => nodeOf(layers).close()), clock.run(5_000)]));
+  return { clock, layers: hosts[0] as Layers };
 }
 
 test('after ten election timeouts in a row, the node hands its leaderships over and counts as slow (slow)', async (t) => {
-  const { clock, host } = await ledPair(t);
+  const { clock, layers } = await ledPair(t);
   const { channel, wake } = blockedApplication();
-  const node = nodeOf(host);
-  void watchApplication(channel, host);
+  const node = nodeOf(layers);
+  void watchApplication(channel, layers);
   await clock.run(9_500);
   await wake();
   await clock.run(10_000);
@@ -69,11 +69,16 @@ test('after ten election timeouts in a row, the node hands its leaderships over 
 });
 
 test('a leader that lags because its application is blocked is left to the watchdog', async (t) => {
-  const { clock, host } = await ledPair(t);
-  const node = nodeOf(host);
-  void watchApplication(blockedApplication().channel, host);
+  const { clock, layers } = await ledPair(t);
+  const node = nodeOf(layers);
+  void watchApplication(blockedApplication().channel, layers);
   const { promise: taken, resolve: take } = Promise.withResolvers<void>();
-  void holdApplying(host.replicas, partitionOf(host.replicas, 1), 'awaitingListeners', () => taken);
+  void pauseApplying(
+    layers.replicas,
+    partitionOf(layers.replicas, 1),
+    'awaitingListeners',
+    () => taken,
+  );
   void node.replicate(1, 'type', new Uint8Array(1)).catch(() => {});
   await clock.run(8_000);
   assert.deepEqual([node.status().partitions[1]?.lagging, node.leaderOf(1)], [true, 'a']);
@@ -81,13 +86,17 @@ test('a leader that lags because its application is blocked is left to the watch
 });
 
 test('lines of the log and events beyond their limits are dropped and counted', async (t) => {
-  const { host } = await ledPair(t);
+  const { layers } = await ledPair(t);
   const { channel, told, wake } = blockedApplication();
   const notices = new Notices(channel);
-  notices.listen(host, 'partitionsChanged', true);
+  notices.listen(layers, 'partitionsChanged', true);
   for (const [kind, max, send] of [
     ['log', noticeLimits.linesMax, () => notices.log({ level: 'info', name: 'x', fields: {} })],
-    ['events', noticeLimits.eventsMax, () => host.events.emit('partitionsChanged', { version: 1 })],
+    [
+      'events',
+      noticeLimits.eventsMax,
+      () => layers.events.emit('partitionsChanged', { version: 1 }),
+    ],
   ] as const) {
     for (let count = 0; count < max + 3; count++) send();
     assert.equal(told.splice(0).length, max);

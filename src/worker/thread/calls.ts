@@ -1,15 +1,15 @@
 // Makes the application's asynchronous calls on the node. Most calls need no translation. This file
 // translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
+import { awaitEntry } from '../../node/api/feed/feed.ts';
+import { routeAt } from '../../node/api/routing/route.ts';
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
-import type { Host } from '../../node/host.ts';
-import { awaitSwitch } from '../../node/replica/agenda/awaiting.ts';
+import type { Layers } from '../../node/layers.ts';
 import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
+import { awaitSwitch } from '../../node/replica/service-steps/awaiting.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
-import { awaitEntry } from '../../node/services/feed/feed.ts';
-import { routeAt } from '../../node/services/routing/route.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { WriteTrace } from '../../node/shared/state/telemetry.ts';
@@ -23,13 +23,13 @@ import { sentCommit } from './results.ts';
 
 interface Parts {
   readonly channel: ChannelToApplication;
-  readonly host: Host;
+  readonly layers: Layers;
   readonly node: KommanderNode;
   readonly standIns: StandIns;
 }
 
 export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort'> {
-  const { channel, host, node } = parts;
+  const { channel, layers, node } = parts;
   const methods = methodsOf(parts);
   const controllers = new Map<number, AbortController>();
   return {
@@ -41,14 +41,14 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
         given[signal.at] = { ...(given[signal.at] as object), signal: controller.signal };
       }
       // A write asks for its trace synchronously, so the hook is needed only during the call.
-      host.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(channel, trace);
+      layers.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(channel, trace);
       try {
         const outcome = Reflect.apply(methods[name], node, given) as Promise<unknown>;
         if (signal === undefined || controller === undefined) return outcome;
         controllers.set(signal.id, controller);
         return outcome.finally(() => controllers.delete(signal.id));
       } finally {
-        host.telemetry.traceWrite = undefined;
+        layers.telemetry.traceWrite = undefined;
       }
     },
     abort: (signalId) => controllers.get(signalId)?.abort(),
@@ -56,13 +56,13 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
 }
 
 function methodsOf(parts: Parts): Methods {
-  const { channel, host, node, standIns } = parts;
+  const { channel, layers, node, standIns } = parts;
   /**
    * The node would count the call as routed by its own map, which may be newer than the
    * application's.
    */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
-    if (routedVersion(host.replicas, partitionId) !== rangeVersion)
+    if (routedVersion(layers.replicas, partitionId) !== rangeVersion)
       throw partitionMoved(partitionId);
     return partitionId;
   };
@@ -73,7 +73,7 @@ function methodsOf(parts: Parts): Methods {
         node.replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third),
       ).then(sentCommit),
     replicateByKey(hash, ...given) {
-      const route = routeAt(host.services, hash);
+      const route = routeAt(layers.api, hash);
       return withFreeing(parts, route.partitionId, given, (first, second, third) =>
         route.replicate(first as string, second as Uint8Array, third),
       ).then(sentCommit);
@@ -81,12 +81,12 @@ function methodsOf(parts: Parts): Methods {
     commit: (ticket, options) => node.commit(ticket, options).then(sentCommit),
     read: (rangeVersion, id, options) => node.read(fenced(id, rangeVersion), options),
     readByKey: (hash, reader, options) =>
-      routeAt(host.services, hash).read(
-        (id) => channel.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
+      routeAt(layers.api, hash).read(
+        (id) => channel.call(reader, id, deliveredIndex(partitionOf(layers.replicas, id))),
         options,
       ),
-    awaitEntry: (...given) => awaitEntry(host.services, ...given),
-    queryByKey: (hash, request, options) => routeAt(host.services, hash).query(request, options),
+    awaitEntry: (...given) => awaitEntry(layers.api, ...given),
+    queryByKey: (hash, request, options) => routeAt(layers.api, hash).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
       const onMove = (move: KeyMove): void => channel.tell(sink.put, move);
       return sendAll<FeedEntry>(
@@ -95,9 +95,9 @@ function methodsOf(parts: Parts): Methods {
         node.entries(id, wantsMoves ? { ...options, onMove } : options),
       );
     },
-    _readLog: (range) => host.replicas.wal.read(range),
-    awaitPlaced: (name, options) => awaitPlaced(host.control, name, options),
-    awaitSwitch: (call, options) => awaitSwitch(host.replicas, call, options),
+    _readLog: (range) => layers.replicas.wal.read(range),
+    awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
+    awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     backup: (sink, options) => sendAll(channel, sink, node.backup(options)),
     async splitPartition(id, options) {
       await standIns.prepareSplit(id);

@@ -5,7 +5,7 @@ import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
 import { machineField } from '../../cluster/partition-map.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { prepareKey } from '../../node/machines.ts';
 import type { DistantInstance } from '../../node/replays.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
@@ -54,21 +54,21 @@ export class StandIns {
   #askedBytes = 0;
   /** Until the node has peers, nobody suffers if this thread waits for the application. */
   #hasPeers = false;
-  #built: Host | undefined;
+  #built: Layers | undefined;
 
   constructor(channel: ChannelToApplication) {
     this.#channel = channel;
     this.gauge = new StandInGauge(channel);
   }
 
-  get #host(): Host {
+  get #host(): Layers {
     return must(this.#built, 'a host is built before its machines are called');
   }
 
-  attach(host: Host): void {
-    this.#built = host;
-    this.#channel.tell('noteLogIds', host.settings.storeHome.logIds);
-    host.events.on('replicaReleased', ({ partitionId, isFinal }) => {
+  attach(layers: Layers): void {
+    this.#built = layers;
+    this.#channel.tell('noteLogIds', layers.settings.storeHome.logIds);
+    layers.events.on('replicaReleased', ({ partitionId, isFinal }) => {
       if (!isFinal) return;
       this.#shapes.delete(partitionId);
       this.gauge.uses.delete(partitionId);
@@ -146,7 +146,7 @@ export class StandIns {
       options?: WriteOptions,
     ) => {
       await this.#ask(data, () => this.#channel.call('accepts', id, type, data));
-      const parts = { channel: this.#channel, host: this.#host };
+      const parts = { channel: this.#channel, layers: this.#host };
       return withFreeing(parts, id, [type, data, options], (_type, _data, marked) =>
         node.replicate(id, type, data, marked),
       );

@@ -4,10 +4,10 @@
 import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
-import type { Host } from '../../node/host.ts';
+import { noteBug } from '../../node/api/diagnosis/bugs.ts';
+import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
-import { openHost } from '../../node/opening.ts';
-import { noteBug } from '../../node/services/diagnosis/bugs.ts';
+import { openLayers } from '../../node/opening.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
@@ -51,7 +51,7 @@ async function open(): Promise<Picture> {
     transport: await adapterOf<Transport>('transport'),
   };
   await standIns.gauge.refresh();
-  const host = await openHost(
+  const layers = await openLayers(
     {
       ...options.plain,
       ...adapters,
@@ -67,35 +67,35 @@ async function open(): Promise<Picture> {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
       channel.serve<'applyBug' | 'storeTrouble'>({
-        applyBug: (bug) => noteBug(built.services, bug),
+        applyBug: (bug) => noteBug(built.api, bug),
         storeTrouble: (...given) => built.settings.storeHome.onTrouble?.(...given),
       });
     },
   );
-  const node = nodeOf(host);
+  const node = nodeOf(layers);
   channel.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug' | 'storeTrouble'>>(
     {
-      ...callHandlers({ channel, host, node, standIns }),
-      ...newsHandlers(channel, host, leaderNews),
+      ...callHandlers({ channel, layers, node, standIns }),
+      ...newsHandlers(channel, layers, leaderNews),
       ...holdHandlers(node),
       ask: (name, given): unknown => Reflect.apply(node[name], node, given),
       stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
-      picture: () => pictureOf(host, node),
-      listen: (name, isWanted) => notices.listen(host, name, isWanted),
-      wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
+      picture: () => pictureOf(layers, node),
+      listen: (name, isWanted) => notices.listen(layers, name, isWanted),
+      wantDurations: (isWanted) => notices.wantDurations(layers, isWanted),
       serviceMeters(meters) {
-        host.meters.services = meters;
+        layers.meters.services = meters;
       },
     },
   );
   // Registers the application's listeners again, behind those of `newsHandlers`, so that they find
   // the copies of map and leaders up to date.
   for (const name of options.eventNames) {
-    notices.listen(host, name, false);
-    notices.listen(host, name, true);
+    notices.listen(layers, name, false);
+    notices.listen(layers, name, true);
   }
-  void watchApplication(channel, host);
-  return pictureOf(host, node);
+  void watchApplication(channel, layers);
+  return pictureOf(layers, node);
 }
 
 async function adapterOf<Adapter>(name: AdapterName): Promise<Adapter> {
@@ -161,7 +161,7 @@ function holdHandlers(
   };
 }
 
-function pictureOf({ cluster: { map } }: Host, node: KommanderNode): Picture {
+function pictureOf({ cluster: { map } }: Layers, node: KommanderNode): Picture {
   return {
     map,
     status: node.status(),

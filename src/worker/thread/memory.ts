@@ -1,7 +1,7 @@
 // The application's memory as the node's thread knows it. The node needs figures at once, so it
 // gets the figures of the last answer, and each reading asks for new ones.
 
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { refusalOf } from '../../node/replica/memory/admission.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
@@ -66,15 +66,15 @@ export class StandInGauge implements MemoryGauge {
  * asked whether the write frees memory, because a stand-in cannot answer that at once.
  */
 export function withFreeing<Result>(
-  { channel, host }: { readonly channel: ChannelToApplication; readonly host: Host },
+  { channel, layers }: { readonly channel: ChannelToApplication; readonly layers: Layers },
   id: PartitionId,
   given: WriteArguments,
   write: (...given: WriteArguments) => Promise<Result>,
 ): Promise<Result> {
-  const partition = host.replicas.partitions.get(id);
+  const partition = layers.replicas.partitions.get(id);
   if (
     partition?.machine?.freesMemory === undefined ||
-    refusalOf(host.replicas, partition) === undefined
+    refusalOf(layers.replicas, partition) === undefined
   )
     return write(...given);
   const [first, second, third] = given;

@@ -1,7 +1,7 @@
 // Tells the application when its copies of the partition map and of the leaders are out of date.
 // The application fetches new copies when it needs them, so nothing piles up while it is busy.
 
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { leaderNode } from '../../node/replica/replicas.ts';
 import { hasReplica } from '../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -9,11 +9,11 @@ import type { ChannelToApplication, ThreadHandlers } from '../protocol.ts';
 
 export function newsHandlers(
   channel: ChannelToApplication,
-  host: Host,
+  layers: Layers,
   leaderNews: Int32Array,
 ): Pick<ThreadHandlers, 'map' | 'leaders'> {
-  const { events } = host;
-  const { partitions } = host.replicas;
+  const { events } = layers;
+  const { partitions } = layers.replicas;
   const changed = new Set<PartitionId>();
   const note = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
     changed.add(partitionId);
@@ -39,7 +39,7 @@ export function newsHandlers(
   return {
     map() {
       hasMap = true;
-      return host.cluster.map;
+      return layers.cluster.map;
     },
     leaders() {
       Atomics.store(leaderNews, 0, 0);
@@ -49,7 +49,7 @@ export function newsHandlers(
         const partition = partitions.get(id);
         return [
           id,
-          partition && hasReplica(partition) ? leaderNode(host.replicas, partition) : undefined,
+          partition && hasReplica(partition) ? leaderNode(layers.replicas, partition) : undefined,
         ];
       });
     },

@@ -1,8 +1,8 @@
 // Sends events, log lines and durations to the application, and bounds how many of them wait there.
 // Entries are never dropped: their partition stops applying instead.
 
-import type { Host } from '../../node/host.ts';
-import { holdApplying } from '../../node/replica/units/stages.ts';
+import type { Layers } from '../../node/layers.ts';
+import { pauseApplying } from '../../node/replica/units/stages.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
 import type { Instruments } from '../../node/shared/state/telemetry.ts';
 import type { ObservedEvent, Observer } from '../../ports/observer.ts';
@@ -41,7 +41,7 @@ export class Notices {
     else this.#channel.tell(logger, event);
   }
 
-  wantDurations({ telemetry }: Host, isWanted: boolean): void {
+  wantDurations({ telemetry }: Layers, isWanted: boolean): void {
     const record: Instruments['record'] = (name, durationMs) => {
       // The calls of services are timed in the application's thread.
       if (name !== 'call' && this.#lines.tryAdd('log'))
@@ -50,24 +50,24 @@ export class Notices {
     telemetry.instruments = isWanted ? { record, close() {} } : undefined;
   }
 
-  listen(host: Host, name: Name, isWanted: boolean): void {
-    const listener = this.#listeners.get(name) ?? ((event) => this.#send(host, name, event));
+  listen(layers: Layers, name: Name, isWanted: boolean): void {
+    const listener = this.#listeners.get(name) ?? ((event) => this.#send(layers, name, event));
     this.#listeners.set(name, listener);
-    host.events[isWanted ? 'on' : 'off'](name, listener);
+    layers.events[isWanted ? 'on' : 'off'](name, listener);
   }
 
-  #send(host: Host, name: Name, event: NodeEvents[Name]): void {
+  #send(layers: Layers, name: Name, event: NodeEvents[Name]): void {
     if (!('entry' in event)) {
       if (this.#events.tryAdd('events')) this.#channel.tell('event', name, event);
       return;
     }
-    const partition = host.replicas.partitions.get(event.entry.partitionId);
+    const partition = layers.replicas.partitions.get(event.entry.partitionId);
     // The application's thread announces the entries that it has applied itself.
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
     this.#channel.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
     if (!this.#entries.isFull || partition.applying.stage !== 'ready') return;
-    void holdApplying(host.replicas, partition, 'awaitingListeners', () =>
+    void pauseApplying(layers.replicas, partition, 'awaitingListeners', () =>
       this.#channel.call('ping'),
     );
   }

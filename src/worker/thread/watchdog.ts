@@ -3,7 +3,7 @@
 // runs.
 
 import { nowElections } from '../../node/control/balance/reports.ts';
-import type { Host } from '../../node/host.ts';
+import type { Layers } from '../../node/layers.ts';
 import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
 import type { ChannelToApplication } from '../protocol.ts';
 
@@ -14,30 +14,33 @@ import type { ChannelToApplication } from '../protocol.ts';
 const blockedElectionsMax = 10;
 
 /** Resolves when the node is closed. */
-export async function watchApplication(channel: ChannelToApplication, host: Host): Promise<void> {
+export async function watchApplication(
+  channel: ChannelToApplication,
+  layers: Layers,
+): Promise<void> {
   let silentCount = 0;
-  while (host.closing === undefined) {
+  while (layers.closing === undefined) {
     if (silentCount++ === 0) {
-      host.replicas.lag.isApplicationSilent = true;
+      layers.replicas.lag.isApplicationSilent = true;
       void channel.call('ping').then(() => {
         silentCount = 0;
-        host.replicas.lag.isApplicationSilent = false;
+        layers.replicas.lag.isApplicationSilent = false;
       });
     }
     await new Promise<void>((resolve) =>
-      host.settings.clock.setTimer(host.settings.electionMs, resolve),
+      layers.settings.clock.setTimer(layers.settings.electionMs, resolve),
     );
     if (
       silentCount === 0 ||
       silentCount % blockedElectionsMax !== 0 ||
-      host.node.state !== 'running'
+      layers.node.state !== 'running'
     )
       continue;
-    const fields = { blockedMs: silentCount * host.settings.electionMs };
-    host.observe({ level: 'warn', name: 'application-blocked', fields });
+    const fields = { blockedMs: silentCount * layers.settings.electionMs };
+    layers.observe({ level: 'warn', name: 'application-blocked', fields });
     // Marks this node as slow, or the balancer would bring the leaderships back.
-    const slowUntil = nowElections(host.control) + 2 * blockedElectionsMax;
-    host.control.balance.slowUntil = Math.max(host.control.balance.slowUntil, slowUntil);
-    await handLeadershipOver(host.replicas, [...host.replicas.partitions.values()]);
+    const slowUntil = nowElections(layers.control) + 2 * blockedElectionsMax;
+    layers.control.balance.slowUntil = Math.max(layers.control.balance.slowUntil, slowUntil);
+    await handLeadershipOver(layers.replicas, [...layers.replicas.partitions.values()]);
   }
 }

@@ -159,16 +159,16 @@ async function tryMistake(story: Story, processes: readonly ModelProcess[]): Pro
   const voters = processes.filter(({ node }) => isVoter(node));
   // With fewer, the difference may be that of a service on which all replicas differ.
   if (voters.length < 3) return;
-  const witness = oneOf(run.random, voters);
-  const others = processes.filter((each) => each !== witness).map(({ node }) => node.nodeId);
+  const dissenter = oneOf(run.random, voters);
+  const others = processes.filter((each) => each !== dissenter).map(({ node }) => node.nodeId);
   const on = others.slice(0, oneOf(run.random, [1, others.length]));
   const mistake = oneOf(run.random, mistakes);
   run.count('tried');
   if (on.length > 1) run.count('majority');
-  run.note('mistake', { mistake, on, witness: witness.node.nodeId });
-  const id = await retried(run, witness, async () => {
-    await witness.node.read(partitionId);
-    return await write(story, witness, { mistake, on });
+  run.note('mistake', { mistake, on, dissenter: dissenter.node.nodeId });
+  const id = await retried(run, dissenter, async () => {
+    await dissenter.node.read(partitionId);
+    return await write(story, dissenter, { mistake, on });
   });
   for (const pauseMs of [1_000, 500]) {
     await run.sleep(pauseMs);
@@ -179,7 +179,7 @@ async function tryMistake(story: Story, processes: readonly ModelProcess[]): Pro
       run.check(has === true, rule, what, partitionId);
     }
   }
-  await repair(story, processes, witness.node.nodeId);
+  await repair(story, processes, dissenter.node.nodeId);
 }
 
 function isVoter(node: ModelProcess['node']): boolean {

@@ -1,6 +1,6 @@
 // `GET /metrics`. It answers from what this node knows, also before there is a node.
 
-import { findingsMetric } from '../../../node/services/metrics/collecting.ts';
+import { findingsMetric } from '../../../node/api/metrics/collecting.ts';
 import type { HttpRoute } from '../../group.ts';
 import { startingFindings } from '../starting.ts';
 import { metricsAnswer } from './exposition.ts';

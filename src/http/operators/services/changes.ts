@@ -3,9 +3,9 @@
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { type Answer, jsonAnswer } from '../../../net/index.ts';
-import { Journals } from '../../../node/services/events/journals.ts';
-import type { MachineRange } from '../../../node/services/routing/machine-keys.ts';
-import type { ServiceAccess } from '../../../node/services/routing/service-handles.ts';
+import { Journals } from '../../../node/api/events/journals.ts';
+import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
+import type { ServiceAccess } from '../../../node/api/routing/service-handles.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { callType, encodeCall } from '../../../typed/service/formats.ts';
 import { storageOf } from '../../../typed/service/store.ts';

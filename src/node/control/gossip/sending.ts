@@ -27,7 +27,7 @@ const urgentTicks = 5;
  * Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer
  * that knows is enough to stop a node.
  */
-const witnessesMax = 8;
+const informedPeersMax = 8;
 
 export function sendGossip(
   control: Control,
@@ -68,7 +68,7 @@ export function repeatGossip(control: Control): void {
   }
   const isRound = node.tickCount % settings.electionTicks === 0;
   if (!isRound && !isUrgentDue) return;
-  const witnesses = isRound ? takeWitnesses(control) : [];
+  const informed = isRound ? takePeersToInform(control) : [];
   // To commit a move, this node needs answers from peers, which must know of the move to send them.
   const hasMoved = isRound && afterMove(control, cluster.roster) !== undefined;
   for (const peer of connectedPeers(peers)) {
@@ -76,7 +76,7 @@ export function repeatGossip(control: Control): void {
       ? isBehind(control, peer, hasMoved)
       : isUnheard(control.peers, peer.nodeId);
     if (isAsked) sendGossip(control, peer.nodeId, { wantsAnswer: true });
-    else if (witnesses.includes(peer)) sendGossip(control, peer.nodeId);
+    else if (informed.includes(peer)) sendGossip(control, peer.nodeId);
   }
 }
 
@@ -92,10 +92,10 @@ function isBehind({ peers, cluster }: Control, { nodeId, told }: Peer, hasMoved:
  * The peers that are told of this node's last synced write, so that they recognize an older copy of
  * its directory; none if they know of it.
  */
-function takeWitnesses({ gossip, peers, replicas: { writer } }: Control): Peer[] {
+function takePeersToInform({ gossip, peers, replicas: { writer } }: Control): Peer[] {
   if (gossip.toldSyncedAt === writer.syncedAt) return [];
   gossip.toldSyncedAt = writer.syncedAt;
   return connectedPeers(peers)
     .filter(({ start }) => start !== undefined)
-    .slice(0, witnessesMax);
+    .slice(0, informedPeersMax);
 }

@@ -19,7 +19,6 @@ import {
   risingTimestamp,
   systemTypes,
 } from '../../shared/index.ts';
-import { awaitsVersion } from '../agenda/own-version.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/changes.ts';
 import { diskFull, dropped } from '../proposals/errors.ts';
@@ -34,6 +33,7 @@ import {
 } from '../proposals/proposals.ts';
 import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
+import { awaitsVersion } from '../service-steps/own-version.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';

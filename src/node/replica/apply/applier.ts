@@ -18,8 +18,6 @@ import {
   storedName,
   systemTypes,
 } from '../../shared/index.ts';
-import { noteAgendaChanged } from '../agenda/agenda.ts';
-import { noteSwitch, reviewVersion } from '../agenda/own-version.ts';
 import { forgetOutcomes } from '../comparison/doubts.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
@@ -32,6 +30,8 @@ import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
+import { noteAgendaChanged } from '../service-steps/firing.ts';
+import { noteSwitch, reviewVersion } from '../service-steps/own-version.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import {

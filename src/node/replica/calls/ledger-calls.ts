@@ -21,7 +21,7 @@ import {
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { receiptCodec } from '../ledger/ledger-format.ts';
-import { type Attempt, submitAttempt } from '../ledger/submitting.ts';
+import { type LedgerAttempt, submitAttempt } from '../ledger/submitting.ts';
 import { checkForwardedSizes } from '../proposals/forwarded.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Outcome } from '../state/ledger.ts';
@@ -32,7 +32,7 @@ import { checkServing } from './requests.ts';
 export async function askHere(
   replicas: Replicas,
   partition: Partition,
-  attempt: Attempt,
+  attempt: LedgerAttempt,
 ): Promise<Outcome> {
   checkOpen(replicas);
   checkServing(replicas, partition);
@@ -43,7 +43,7 @@ export async function askHere(
 export async function askThere(
   replicas: Replicas,
   partition: Partition,
-  { payload, rangeVersion, limits }: Attempt,
+  { payload, rangeVersion, limits }: LedgerAttempt,
 ): Promise<Outcome> {
   const request = { ...addressOf(replicas, partition, rangeVersion, limits), bytes: payload.data };
   const outcome = await callLeader(replicas, partition, { topic: ledgerTopic, request, limits });

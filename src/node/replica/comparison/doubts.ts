@@ -33,13 +33,13 @@ const askPause = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_00
 export interface Evidence {
   readonly difference: Difference;
   readonly index: LogIndex;
-  readonly witness: NodeId;
+  readonly dissenter: NodeId;
   readonly isTold: boolean;
 }
 
 /** Takes the worst difference in a peer's outcomes. `reviewDoubt` must follow. */
 export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: Evidence): void {
-  const { difference, index, witness, isTold } = evidence;
+  const { difference, index, dissenter, isTold } = evidence;
   const outcomes = partition.outcomes as Outcomes;
   const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
   outcomes.isErratic =
@@ -53,7 +53,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
     const kept = former?.difference === 'untold' ? undefined : former;
     doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
-    for (const each of kept?.witnesses ?? []) doubt.witnesses.add(each);
+    for (const each of kept?.dissenters ?? []) doubt.dissenters.add(each);
     doubt.isFenced = kept?.isFenced ?? false;
     doubt.isLogged = kept?.isLogged ?? false;
     doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
@@ -61,9 +61,9 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
     outcomes.doubt = doubt;
     replicas.outcomes.doubted.add(partition);
   }
-  const isNews = !doubt.witnesses.has(witness) || doubt !== former || (isTold && !doubt.isTold);
+  const isNews = !doubt.dissenters.has(dissenter) || doubt !== former || (isTold && !doubt.isTold);
   replicas.outcomes.isUnstored ||= isNews && doubt.isFenced;
-  doubt.witnesses.add(witness);
+  doubt.dissenters.add(dissenter);
   doubt.isTold ||= isTold;
   doubt.isStale = true;
   doubt.lastIndex = partition.applying.lastApplied;
@@ -77,7 +77,7 @@ export function newDoubt(
     ...given,
     lastIndex: given.sinceIndex,
     sinceMs: nowMs(replicas),
-    witnesses: new Set(),
+    dissenters: new Set(),
     isTold: false,
     outcomes: new Map(),
     groups: undefined,
@@ -98,12 +98,15 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
     return forgetOutcomes(replicas, partition);
   const circle = circleOf(replicas, partition);
   takeVerdict(replicas, partition, doubt);
-  for (const witness of doubt.witnesses)
-    if (!circle.members.includes(witness) || isOverruled(outcomes, doubt, { ...circle, witness }))
-      doubt.witnesses.delete(witness);
+  for (const dissenter of doubt.dissenters)
+    if (
+      !circle.members.includes(dissenter) ||
+      isOverruled(outcomes, doubt, { ...circle, dissenter })
+    )
+      doubt.dissenters.delete(dissenter);
   const ageMs = nowMs(replicas) - doubt.sinceMs;
   const ruling =
-    doubt.witnesses.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...circle, ageMs });
+    doubt.dissenters.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...circle, ageMs });
   if (ruling === 'dropped') return endDoubt(replicas, partition);
   if (doubt.isStale && !outcomes.isAsking && nowMs(replicas) >= outcomes.askAtMs)
     void compareStates(replicas, partition, doubt);
@@ -129,8 +132,8 @@ export function trustedSources(replicas: Replicas, partition: Partition): NodeId
   return sourcesOf(outcomes, circleOf(replicas, partition));
 }
 
-export function doubtText({ difference, index, witnesses }: Doubt): string {
-  const others = listed([...witnesses].sort());
+export function doubtText({ difference, index, dissenters }: Doubt): string {
+  const others = listed([...dissenters].sort());
   const how: Readonly<Record<Difference, string>> = {
     untold: `had another outcome here than on ${others}`,
     unconfirmed: `has a statement that does not fit here, and the state differs from that on ${others}`,
@@ -167,7 +170,7 @@ function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): vo
   const own = groups.find((group) => group.includes(replicas.settings.nodeId));
   if (own === undefined || index < doubt.sinceIndex) return;
   const compared = groups.flat();
-  const equals = own.filter((nodeId) => doubt.witnesses.has(nodeId));
+  const equals = own.filter((nodeId) => doubt.dissenters.has(nodeId));
   if (equals.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
     outcomes.harmless = doubt.difference;
   // Equal states say nothing about a difference that came after them.
@@ -176,15 +179,15 @@ function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): vo
     return;
   }
   for (const nodeId of own) {
-    doubt.witnesses.delete(nodeId);
+    doubt.dissenters.delete(nodeId);
     outcomes.contradicted.delete(nodeId);
   }
-  const hasWitness = compared.some((nodeId) => doubt.witnesses.has(nodeId));
-  if (!hasWitness || compared.length < (doubt.groups?.flat().length ?? 0)) return;
-  // The doubt must outlast the removal of a witness whose state others have too.
+  const hasDissenter = compared.some((nodeId) => doubt.dissenters.has(nodeId));
+  if (!hasDissenter || compared.length < (doubt.groups?.flat().length ?? 0)) return;
+  // The doubt must outlast the removal of a dissenter whose state others have too.
   for (const group of groups)
-    if (group.some((nodeId) => doubt.witnesses.has(nodeId)))
-      for (const nodeId of group) doubt.witnesses.add(nodeId);
+    if (group.some((nodeId) => doubt.dissenters.has(nodeId)))
+      for (const nodeId of group) doubt.dissenters.add(nodeId);
   doubt.groups = groups;
   doubt.isChecked = true;
 }
@@ -224,7 +227,7 @@ async function compareStates(
   if (outcomes.doubt === doubt || outcomes.doubt === undefined)
     outcomes.askAtMs = nowMs(replicas) + pauseMs;
   if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
-  // The witness may have been out of reach.
+  // The dissenter may have been out of reach.
   if (doubt.groups === undefined && !known.isLarge) doubt.isStale = true;
 }
 
@@ -253,11 +256,11 @@ function setFenced(
 }
 
 /** A replica in doubt may still win an election: if only its log is complete, no other could. */
-function handOver(replicas: Replicas, partition: Partition, { witnesses }: Doubt): void {
+function handOver(replicas: Replicas, partition: Partition, { dissenters }: Doubt): void {
   const { raft, outcomes } = partition;
   if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;
   const nodeOf = (id: number): NodeId => replicas.peers.nodeIds.get(id) ?? '';
   const trusted = successors(raft).filter((id) => outcomes?.weights.has(nodeOf(id)) !== true);
-  const successor = trusted.find((id) => witnesses.has(nodeOf(id))) ?? trusted[0];
+  const successor = trusted.find((id) => dissenters.has(nodeOf(id))) ?? trusted[0];
   if (successor !== undefined) transferTo(replicas, partition, successor);
 }

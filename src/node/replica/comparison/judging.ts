@@ -65,18 +65,18 @@ function majorityOf(doubt: Doubt, { voters }: Circle): readonly NodeId[] | undef
 }
 
 /**
- * Whether a witness no longer counts, because it is in doubt itself or cannot lead. Otherwise no
+ * Whether a dissenter no longer counts, because it is in doubt itself or cannot lead. Otherwise no
  * replica might be left to answer.
  */
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
   doubt: Doubt,
-  { witness, ...circle }: Circle & { readonly witness: NodeId },
+  { dissenter, ...circle }: Circle & { readonly dissenter: NodeId },
 ): boolean {
   if (!doubt.isChecked) return false;
   const isInMajority = majorityOf(doubt, circle)?.includes(circle.nodeId);
-  if (isInMajority === true && !circle.voters.includes(witness)) return true;
-  const excess = (weights.get(witness) ?? 0) - weightOf(doubt);
+  if (isInMajority === true && !circle.voters.includes(dissenter)) return true;
+  const excess = (weights.get(dissenter) ?? 0) - weightOf(doubt);
   return excess > 0 || (excess === 0 && isInMajority !== false);
 }
 
@@ -110,7 +110,7 @@ export function sourcesOf(outcomes: Outcomes, circle: Circle): NodeId[] {
   const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
   if (doubt === undefined || !doubt.isFenced || !doubt.isChecked || !doubt.isTold) return [];
   const majority = majorityOf(doubt, circle) ?? [];
-  if (![...doubt.witnesses].every((witness) => majority.includes(witness))) return [];
+  if (![...doubt.dissenters].every((dissenter) => majority.includes(dissenter))) return [];
   if (majority.some((nodeId) => nodeId === circle.nodeId || contradicted.has(nodeId))) return [];
   return majority.filter(
     (nodeId) => !weights.has(nodeId) && (comparedIndexes.get(nodeId) ?? -1) >= toldIndex,

@@ -61,7 +61,7 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
   else weights.delete(peer);
   if (lacksForgotten(replicas, partition, answer)) noteContradiction(partition, peer);
   for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
-    if (evidence !== undefined && evidence.witness !== replicas.settings.nodeId)
+    if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
       raiseDoubt(replicas, partition, evidence);
   const { doubt } = outcomes;
   if (doubt === undefined) return;
@@ -100,21 +100,21 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
  */
 function lacksForgotten({ settings }: Replicas, partition: Partition, answer: Answer): boolean {
   const { doubt, isChecked } = answer;
-  if (!isChecked || !doubt?.isTold || !doubt.witnesses.includes(settings.nodeId)) return false;
-  if (2 * doubt.witnesses.length > partition.raft.confState.voters.length) return false;
+  if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
+  if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;
   return outcomeAt((partition.outcomes as Outcomes).trail, doubt.index) === undefined;
 }
 
-/** A witness forgets its outcomes when it restarts, which is what a deployment does to it. */
+/** A dissenter forgets its outcomes when it restarts, which is what a deployment does to it. */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;
   const { doubt, stretches } = answer;
   const isNew = (index: LogIndex): boolean =>
     question.afterIndex < index && index <= answer.throughIndex;
   if (doubt !== undefined && isNew(doubt.index) && outcomeAt(trail, doubt.index) === doubt.outcome)
-    return doubt.witnesses.map((witness) => ({ ...doubt, witness }));
+    return doubt.dissenters.map((dissenter) => ({ ...doubt, dissenter }));
   if (!isNew(misfitIndex) || outcomeIn(stretches, misfitIndex) !== undefined) return [];
-  return [{ difference: 'unconfirmed', index: misfitIndex, witness: peer, isTold: false }];
+  return [{ difference: 'unconfirmed', index: misfitIndex, dissenter: peer, isTold: false }];
 }
 
 /** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
@@ -142,7 +142,7 @@ function worstDifference(partition: Partition, { peer, answer }: Reply): Evidenc
         const index = own.fromIndex + offset / outcomeBytes;
         const isFirstTold = difference === worst?.difference && isTold && !worst.isTold;
         if (isFirstTold || isWorse(difference, worst?.difference))
-          worst = { difference, index, witness: peer, isTold };
+          worst = { difference, index, dissenter: peer, isTold };
       }
     }
   }

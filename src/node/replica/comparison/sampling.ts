@@ -10,7 +10,7 @@ import type { Topic } from '../../peers/index.ts';
 import {
   appendAll,
   closeStateStream,
-  isHostStopped,
+  isNodeStopped,
   messageText,
   nowMs,
   openStateStream,
@@ -155,7 +155,7 @@ async function take(replicas: Replicas, partition: Partition, request: Taking): 
     const bytes = await (focus === undefined
       ? digestOf(replicas, partition, request)
       : outlineOf(replicas, partition, focus));
-    if (isHostStopped(replicas)) return refused('it is closing');
+    if (isNodeStopped(replicas)) return refused('it is closing');
     if (!(bytes instanceof Uint8Array)) return bytes;
     if (focus === undefined) known.failure = undefined;
     return { kind: 'taken', bytes, agreedIndex: known.agreedIndex };
@@ -241,7 +241,7 @@ async function readPieces(
     takingTurns(replicas, isCaptured(source) ? turnMsMax : undefined),
   );
   try {
-    await appendAll(sink, stream, () => !isWanted || isHostStopped(replicas));
+    await appendAll(sink, stream, () => !isWanted || isNodeStopped(replicas));
   } finally {
     await closeStateStream(stream);
   }

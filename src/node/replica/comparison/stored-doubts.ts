@@ -26,7 +26,7 @@ import { hasOutcomes } from './trail.ts';
 
 /** What a fenced replica stores of its doubt, and tells its peers. */
 export interface DoubtFacts extends Pick<Doubt, 'difference' | 'index' | 'isTold'> {
-  readonly witnesses: readonly NodeId[];
+  readonly dissenters: readonly NodeId[];
   /** Its own outcome of the command. */
   readonly outcome: string;
 }
@@ -41,7 +41,7 @@ export const doubtFacts: Codec<DoubtFacts> = record<DoubtFacts>({
   difference: choice(differences),
   index: whole,
   isTold: flag,
-  witnesses: list(text, memberCountMax),
+  dissenters: list(text, memberCountMax),
   outcome: text,
 });
 
@@ -56,9 +56,9 @@ export const doubtsCodec: Codec<readonly StoredDoubt[]> = list(
 );
 
 export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
-  const { difference, index, isTold, witnesses, outcomes } = doubt;
+  const { difference, index, isTold, dissenters, outcomes } = doubt;
   const outcome = outcomes.get(settings.nodeId) ?? '';
-  return { difference, index, isTold, witnesses: [...witnesses], outcome };
+  return { difference, index, isTold, dissenters: [...dissenters], outcome };
 }
 
 /** Does nothing unless a fence has changed. */
@@ -86,13 +86,13 @@ export function resumeDoubts(replicas: Replicas, meta: ReadonlyMap<string, Uint8
   if (bytes === undefined) return;
   for (const stored of decodeMetadata('the doubts of replicas', () => decode(doubtsCodec, bytes))) {
     const { partitionId, sinceIndex, contradicted } = stored;
-    const { difference, index, isTold, witnesses, outcome } = stored.facts;
+    const { difference, index, isTold, dissenters, outcome } = stored.facts;
     const partition = replicas.partitions.get(partitionId);
     replicas.outcomes.isUnstored = true;
     if (partition === undefined || !hasOutcomes(partition)) continue;
     const doubt = {
       ...newDoubt(replicas, { difference, index, sinceIndex }),
-      witnesses: new Set(witnesses),
+      dissenters: new Set(dissenters),
       isTold,
       isFenced: true,
     };

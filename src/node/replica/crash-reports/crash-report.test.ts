@@ -20,9 +20,9 @@ import {
 import { virtualClock } from '../../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { memoryWal } from '../../../wal/memory.ts';
-import { closeHost } from '../../closing.ts';
+import { closeLayers } from '../../closing.ts';
 import { nodeOf } from '../../node.ts';
-import { openHost } from '../../opening.ts';
+import { openLayers } from '../../opening.ts';
 import { recordingBytesFor } from '../state/partition.ts';
 import { crashReportOf } from './crash-report.ts';
 import {
@@ -153,7 +153,7 @@ test('a node writes at most 16 reports between two starts', async (t) => {
 test('a report can be made of a running replica', async () => {
   const clock = virtualClock();
   const members = { a: '127.0.0.1:1' };
-  const host = await openHost(
+  const host = await openLayers(
     {
       ...{ nodeId: 'a', listen: members.a, members, clock, seed: 1 },
       ...{ wal: memoryWal(), transport: memoryNetwork().transport() },
@@ -173,7 +173,7 @@ test('a report can be made of a running replica', async () => {
   );
   const outcome = replayCrashReport(report, () => {});
   assert.deepEqual([outcome.kind, outcome.differences, outcome.end.role], ['clean', [], 'leader']);
-  const closing = closeHost(host);
+  const closing = closeLayers(host);
   await clock.run(10_000);
   await closing;
 });

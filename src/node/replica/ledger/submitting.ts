@@ -13,7 +13,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 
-export interface Attempt {
+export interface LedgerAttempt {
   readonly request: LedgerRequest | Expiry;
   /** The request, encoded. */
   readonly payload: OutgoingPayload;
@@ -26,7 +26,7 @@ export interface Attempt {
 export function submitAttempt(
   replicas: Replicas,
   partition: Partition,
-  { request, payload, rangeVersion, mayForward, limits }: Attempt,
+  { request, payload, rangeVersion, mayForward, limits }: LedgerAttempt,
 ): Promise<CommitResult> {
   return waited<CommitResult>(limits, (wait) => {
     const origin = new LocalOrigin(wait);

@@ -13,7 +13,7 @@ import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
-import { holdApplying } from '../units/stages.ts';
+import { pauseApplying } from '../units/stages.ts';
 import { unservedError } from './unserved.ts';
 
 /** How many partitions read their first entries together. One by one, they would mostly wait. */
@@ -36,7 +36,7 @@ export async function restoreAll(
   const endHolds = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
     const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
-    void holdApplying(replicas, each, 'awaitingSplit', begun);
+    void pauseApplying(replicas, each, 'awaitingSplit', begun);
   }
   const unbegun = new Map(bases);
   const unended = new Set(unbegun.keys());

@@ -1,12 +1,12 @@
 // The order of what a tick of the node's timer does for the replicas, while the node is running or
 // closing.
 
-import { tickAgendas } from '../agenda/agenda.ts';
 import { tickOutcomes } from '../comparison/exchanging.ts';
 import { tickComparisons } from '../comparison/schedule.ts';
 import { tickSurveys } from '../lag/surveys.ts';
 import { transferWhileFull, yieldIfStalled } from '../leadership/giving-up.ts';
 import { sumUpMassEvents } from '../mass-events.ts';
+import { tickServiceSteps } from '../service-steps/firing.ts';
 import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from '../snapshots/receiving.ts';
 import { compactBehindFollowers } from '../snapshots/retention.ts';
@@ -48,7 +48,7 @@ export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
   tickSnapshotServes(replicas);
   tickSnapshotReceives(replicas);
   proposeDueCheckpoints(replicas);
-  tickAgendas(replicas);
+  tickServiceSteps(replicas);
   tickComparisons(replicas);
   tickOutcomes(replicas);
   yieldIfStalled(replicas, latenessMs);

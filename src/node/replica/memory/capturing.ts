@@ -4,7 +4,7 @@
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
-import { isHostStopped } from '../../shared/index.ts';
+import { isNodeStopped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { takingTurns } from '../turns.ts';
 
@@ -29,7 +29,7 @@ export async function captureState(
   try {
     for await (const bytes of machine.captureWithin?.(purpose, roomBytes) ?? []) {
       heldBytes = bytes > 0 ? Math.min(Math.ceil(bytes), roomBytes) : 0;
-      if (isHostStopped(replicas)) break;
+      if (isNodeStopped(replicas)) break;
       await giveWay();
     }
   } finally {

@@ -9,7 +9,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newStoredPartition } from '../state/partition.ts';
 import { enqueueBase } from '../storage/queue.ts';
-import { holdApplying } from '../units/stages.ts';
+import { pauseApplying } from '../units/stages.ts';
 
 /** Opens a partition that this node has not had before. */
 export function addPartition(
@@ -30,7 +30,7 @@ export function openOwnStore(replicas: Replicas, partition: Partition): void {
   // The machine's own store may have outlived an earlier data directory, so nothing is applied
   // before the index of that store is known.
   if (partition.machine?.appliedIndex !== undefined)
-    void holdApplying(replicas, partition, 'openingStore', () =>
+    void pauseApplying(replicas, partition, 'openingStore', () =>
       restoreBase(replicas, partition, undefined),
     );
 }

@@ -16,7 +16,7 @@ import {
   closeStateStream,
   encodeDescriptor,
   isBorrowed,
-  isHostStopped,
+  isNodeStopped,
   nowMs,
   openStateStream,
   retryAtMs,
@@ -32,7 +32,7 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueCommit } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
-import { holdApplying } from '../units/stages.ts';
+import { pauseApplying } from '../units/stages.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './in-memory.ts';
@@ -57,7 +57,7 @@ export async function seedTarget(
   applied: SplitEntry,
 ): Promise<void> {
   const { targetId } = applied.step;
-  if (isHostStopped(replicas)) return;
+  if (isNodeStopped(replicas)) return;
   const known = replicas.partitions.get(targetId);
   if (known !== undefined && isBorrowed(known.storage.durableBase))
     return seedAgain(replicas, { ...applied, source, target: known });
@@ -93,7 +93,7 @@ async function seedInMemory(replicas: Replicas, split: Split): Promise<void> {
   void enqueueCommit(replicas, source, { behind: target }).then(() =>
     leadAfterSplit(replicas, split, split.entry.term),
   );
-  await holdApplying(replicas, target, 'awaitingSplit', () => copyToTarget(replicas, split));
+  await pauseApplying(replicas, target, 'awaitingSplit', () => copyToTarget(replicas, split));
 }
 
 /** @throws APPLY_FAILED */
@@ -107,7 +107,7 @@ function copyToTarget(replicas: Replicas, split: Split): Promise<void> {
 async function seedFromDisk(replicas: Replicas, split: Split): Promise<void> {
   const { source, target } = split;
   const written = await storeRange(replicas, split);
-  if (isHostStopped(replicas)) return;
+  if (isNodeStopped(replicas)) return;
   if (written !== undefined) {
     adoptSnapshot(target, written.stored.name);
     // If the target's leader has sent a snapshot in the meantime, the core ignores this one, and
@@ -196,7 +196,7 @@ async function storeRange(
 ): Promise<WrittenSnapshot | undefined> {
   const name = `p${target.id}-i${entry.index}-t${entry.term}-split`;
   const isOver = (): boolean =>
-    isHostStopped(replicas) ||
+    isNodeStopped(replicas) ||
     target.stopped !== undefined ||
     !(isBlank(target) || isBorrowed(target.storage.durableBase));
   const ledger = ledgerBytes(ledgerAfterSplit(source, 'target', { entry, step }));

@@ -6,7 +6,7 @@ import { nextTurn } from '../../../base/sleep.ts';
 import { isReopening, type RangeStep } from '../../../cluster/map-format.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry } from '../../../raft/types.ts';
-import { decodePayload, isHostStopped, originalEntry } from '../../shared/index.ts';
+import { decodePayload, isNodeStopped, originalEntry } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import { moveOf } from '../feed/moves.ts';
 import { splitLedger } from '../ledger/replica.ts';
@@ -57,7 +57,7 @@ export async function tryApplyStep(
     // The index in a machine's own store does not show the step. So the commit index is stored
     // first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
-    const isOver = (): boolean => isHostStopped(replicas) || partition.stopped !== undefined;
+    const isOver = (): boolean => isNodeStopped(replicas) || partition.stopped !== undefined;
     const run = async (): Promise<boolean> => {
       if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
       if (isOver()) return false;
@@ -89,7 +89,7 @@ export async function tryApplyStep(
   // During a restart, a machine with its own store may already lack the keys of a later split, so
   // `storeRanges` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
-  return !isHostStopped(replicas);
+  return !isNodeStopped(replicas);
 }
 
 /**

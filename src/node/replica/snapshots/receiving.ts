@@ -15,7 +15,7 @@ import type { SnapshotDescriptor } from '../../shared/index.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
-  isHostStopped,
+  isNodeStopped,
   mergeTimestamp,
   nowMs,
   pieceBytesMax,
@@ -309,7 +309,7 @@ async function tryWrite(
   receive: SnapshotReceive,
   writer: SnapshotWriter,
 ): Promise<boolean> {
-  while (!receive.isOver && !isHostStopped(replicas)) {
+  while (!receive.isOver && !isNodeStopped(replicas)) {
     if (writer.byteLength === receive.identity.byteLength) return true;
     const bytes = receive.queue.shift();
     if (bytes === undefined) {
@@ -336,7 +336,7 @@ function install(
   // Another leader may have announced the same bytes in the meantime.
   const { message, from } = receive;
   // The file stays on disk for the next start.
-  if (isHostStopped(replicas) || partition.stopped !== undefined) return;
+  if (isNodeStopped(replicas) || partition.stopped !== undefined) return;
   partition.snapshots.draft = undefined;
   partition.snapshots.names.add(name);
   if (!isSame(identity, { index: identity.index, byteLength, checksum })) {

@@ -15,12 +15,12 @@ import {
   storedData,
   storedName,
 } from '../../shared/index.ts';
-import { reviewVersion } from '../agenda/own-version.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { closeForReads } from '../ranges/skipped-steps.ts';
+import { reviewVersion } from '../service-steps/own-version.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';

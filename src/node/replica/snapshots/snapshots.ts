@@ -15,7 +15,7 @@ import type { SnapshotDescriptor, StateStream } from '../../shared/index.ts';
 import {
   closeStateStream,
   encodeDescriptor,
-  isHostStopped,
+  isNodeStopped,
   nowMs,
   openStateStream,
   ownName,
@@ -248,7 +248,7 @@ async function write(
   const { log } = partition.raft;
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
-    isHostStopped(replicas) || partition.stopped !== undefined || place.index < log.compactedIndex;
+    isNodeStopped(replicas) || partition.stopped !== undefined || place.index < log.compactedIndex;
   const written = await writeState(replicas, source, { name, isOver });
   if (written === undefined) return undefined;
   partition.snapshots.names.add(name);

@@ -22,7 +22,7 @@ export interface Pause {
   miss(): void;
 }
 
-/** Why another part keeps the applier from beginning its next unit (`holdApplying`). */
+/** Why another part keeps the applier from beginning its next unit (`pauseApplying`). */
 export type HoldReason =
   /** The state machine's own store is being asked which entries it has. */
   | 'openingStore'

@@ -8,7 +8,6 @@ import type { Entry } from '../../../raft/types.ts';
 import type { Peers } from '../../peers/index.ts';
 import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
-import { type Agendas, newAgendas } from './agenda.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
@@ -21,6 +20,7 @@ import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
 import { newSkips, type Skips } from './skips.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
 import type { NodeQuiet } from './ticks/quiet.ts';
@@ -99,7 +99,7 @@ export interface Replicas extends Shared {
   readonly checkpoints: CheckpointSchedule;
   readonly ranges: NodeRanges<Partition>;
   readonly ledgerWork: LedgerWork;
-  readonly agendas: Agendas<Partition>;
+  readonly serviceSteps: ServiceSteps<Partition>;
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
   readonly outcomes: NodeOutcomes<Partition>;
@@ -133,7 +133,7 @@ export function newReplicas(
     checkpoints: newCheckpointSchedule(),
     ranges: newNodeRanges(spaces),
     ledgerWork: newLedgerWork(),
-    agendas: newAgendas(),
+    serviceSteps: newServiceSteps(),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),
     memory: newMemoryWatch(),

@@ -38,7 +38,7 @@ export type Difference = (typeof differences)[number];
 
 /**
  * The worst difference that a replica has found in itself, until its state is found equal to that
- * of its witnesses, or is replaced.
+ * of its dissenters, or is replaced.
  * @owner replica/comparison
  */
 export interface Doubt {
@@ -51,12 +51,12 @@ export interface Doubt {
   lastIndex: LogIndex;
   readonly sinceMs: number;
   /** The peers whose outcomes count against this replica. */
-  readonly witnesses: Set<NodeId>;
-  /** Whether a caller got the outcome of a witness. */
+  readonly dissenters: Set<NodeId>;
+  /** Whether a caller got the outcome of a dissenter. */
   isTold: boolean;
   /** The outcome of the command on each replica that has told it, this one included. */
   readonly outcomes: Map<NodeId, string>;
-  /** The replicas by their digests, once this one and a witness were compared. */
+  /** The replicas by their digests, once this one and a dissenter were compared. */
   groups: Verdict['groups'] | undefined;
   /** A comparison of states has ended, with or without `groups`. */
   isChecked: boolean;

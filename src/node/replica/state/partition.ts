@@ -19,7 +19,6 @@ import {
 import type { StoreTrouble } from '../../../typed/instance.ts';
 import type { Gaps, NodeSettings, SnapshotDescriptor } from '../../shared/index.ts';
 import { machinePart, partOf } from '../../shared/index.ts';
-import type { Versioning } from './agenda.ts';
 import { type Applying, newApplying } from './apply.ts';
 import type { Feeding } from './feed.ts';
 import { type Lag, newLag } from './lag.ts';
@@ -31,6 +30,7 @@ import type { Outcomes } from './outcomes.ts';
 import { newProposals, type Proposals } from './proposals.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges.ts';
 import { newReads, type Reads } from './reads.ts';
+import type { Versioning } from './service-steps.ts';
 import {
   type CheckpointCounts,
   newCheckpointCounts,
@@ -74,7 +74,10 @@ export interface Partition {
   feeding: Feeding | undefined;
   /** Undefined until a session or ticket needs it. @owner replica/ledger */
   ledger: Ledger | undefined;
-  /** Undefined unless the machine is typed and has told its version. @owner replica/agenda */
+  /**
+   * Undefined unless the machine is typed and has told its version.
+   * @owner replica/service-steps
+   */
   versioning: Versioning | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */
   stopped: KommanderError | undefined;

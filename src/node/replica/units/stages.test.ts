@@ -7,19 +7,19 @@ import { runApplier } from '../apply/applier.ts';
 import { partitionOf } from '../replicas.ts';
 import { isApplierBusy, isRestoring } from '../state/apply.ts';
 import { enqueueUnit } from './queue.ts';
-import { enterStage, holdApplying, resumeAfter } from './stages.ts';
+import { enterStage, pauseApplying, resumeAfter } from './stages.ts';
 
 test('a held applier begins no unit and takes no second hold, and then goes on by itself', async () => {
   const { replicas } = (await layersOf()).host;
   const partition = partitionOf(replicas, 1);
   const { promise, resolve } = Promise.withResolvers<void>();
-  const held = holdApplying(replicas, partition, 'openingStore', () => promise);
+  const held = pauseApplying(replicas, partition, 'openingStore', () => promise);
   enqueueUnit(replicas, partition, { kind: 'emptyMachine' });
   replicas.turns.toApply.take();
   runApplier(replicas, partition);
   assert.equal(partition.applying.units.length, 1);
   assert.throws(
-    () => holdApplying(replicas, partition, 'awaitingSplit', () => promise),
+    () => pauseApplying(replicas, partition, 'awaitingSplit', () => promise),
     /one thing at a time/,
   );
   resolve();

@@ -25,7 +25,7 @@ const nextStages: Readonly<Record<ApplierStage, readonly ApplierStage[]>> = {
  *
  * @returns never rejects: a rejection of `work` stops the replica
  */
-export function holdApplying(
+export function pauseApplying(
   replicas: Replicas,
   partition: Partition,
   reason: HoldReason,

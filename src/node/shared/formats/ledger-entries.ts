@@ -34,6 +34,9 @@ export const commandsMax = 16_384;
 /** The longest time for which a ticket stays open: a week. */
 export const ticketMsMax = 604_800_000;
 
+/** It counts as forgotten, so the leader only recalls the write's receipt, and writes nothing. */
+export const recallOnlyStamp = 0;
+
 /** What identifies a write in all its attempts. */
 export interface WriteId {
   /** A session has one write at a time. */

@@ -40,7 +40,7 @@ export interface Providers {
   readonly trace?: unknown;
 }
 
-/** @owner services/metrics */
+/** @owner api/metrics */
 export interface Telemetry {
   readonly writes: Sampler;
   readonly reads: Sampler;

@@ -34,9 +34,9 @@ export function formatRevision(revision: Revision, { clusterId, roster }: Issuer
   const writer = new ByteWriter(64);
   writer.uint8(format);
   writer.uint32(hashOfKey(clusterId));
-  const witness = roster.find(({ directoryId }) => directoryId !== undefined);
-  writer.varint(witness?.replicaId ?? 0);
-  writer.uint32(witness?.directoryId ?? 0);
+  const named = roster.find(({ directoryId }) => directoryId !== undefined);
+  writer.varint(named?.replicaId ?? 0);
+  writer.uint32(named?.directoryId ?? 0);
   writeSpans(writer, revision);
   return Buffer.from(writer.finish()).toString('base64url');
 }
@@ -51,10 +51,10 @@ export function parseRevision(text: string, { clusterId, roster }: Issuer): Revi
       throw new MalformedBytesError('unknown format');
     const isOwn = reader.uint32() === hashOfKey(clusterId);
     const [replicaId, directoryId] = [reader.varint(), reader.uint32()];
-    const witness = roster.find((member) => member.replicaId === replicaId);
+    const named = roster.find((member) => member.replicaId === replicaId);
     const revision = readSpans(reader);
     if (reader.remaining > 0) throw new MalformedBytesError('bytes follow the spans');
-    if (isOwn && (witness?.directoryId ?? directoryId) === directoryId) return revision;
+    if (isOwn && (named?.directoryId ?? directoryId) === directoryId) return revision;
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     throw invalidArgument('from', 'a revision is the id of an event of a watch, or 0');

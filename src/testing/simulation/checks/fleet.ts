@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
-import type { Host } from '../../../node/host.ts';
+import type { Layers } from '../../../node/layers.ts';
 import { ownReplicaId } from '../../../node/peers/members.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -18,7 +18,7 @@ import { fleetOf, type Seat, type World } from '../world.ts';
 import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
-export function checkFleetNode(world: World, seat: Seat, host: Host): void {
+export function checkFleetNode(world: World, seat: Seat, host: Layers): void {
   if (!host.cluster.genesis.isComplete) return;
   const fleet = fleetOf(world);
   if (fleet.recordHash === undefined) {
@@ -47,7 +47,7 @@ const checkedRosters = new WeakSet<Roster>();
 
 const idRule = 'A replica id is never used again';
 
-function checkDisk({ disks }: Fleet, seat: Seat, host: Host): void {
+function checkDisk({ disks }: Fleet, seat: Seat, host: Layers): void {
   seat.replicaId = ownReplicaId(host.peers);
   const known = disks.get(seat.replicaId);
   if (known === undefined) disks.set(seat.replicaId, seat.durable);

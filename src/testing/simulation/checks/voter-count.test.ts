@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Host } from '../../../node/host.ts';
+import type { Layers } from '../../../node/layers.ts';
 import { type ConfState, Role } from '../../../raft/types.ts';
 import type { World } from '../world.ts';
 import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
@@ -30,7 +30,7 @@ function stage(phase = 'joiningAsVoter') {
     settings: { nodeId: 'a', electionMs, clock: time },
     peers: { table: new Map([['c', peer]]), calls },
     replicas: { partitions: new Map([[0, { raft }]]) },
-  } as object as Host;
+  } as object as Layers;
   const [before, after] = [votersOf(1, 2, 3), votersOf(1, 2)];
   const configuration = { confState: before };
   const world = {

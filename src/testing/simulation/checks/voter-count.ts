@@ -3,7 +3,7 @@
 // good.
 
 import { isFormerOf, isJoining } from '../../../cluster/roster.ts';
-import type { Host } from '../../../node/host.ts';
+import type { Layers } from '../../../node/layers.ts';
 import { takesCalls } from '../../../node/peers/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -37,7 +37,7 @@ export function noteWishes(world: World): void {
  * such a node: the leader of partition 0 has no connection to it, or a call to it is about to run
  * out of time. Called after every step of `host`.
  */
-export function noteSilence(world: World, { peers, replicas, settings }: Host): void {
+export function noteSilence(world: World, { peers, replicas, settings }: Layers): void {
   const { roster, configurations, unwantedAtMs } = fleetOf(world);
   if (replicas.partitions.get(0)?.raft.role !== Role.leader) return;
   for (const { nodeId, replicaId } of roster?.members.filter(isJoining) ?? []) {

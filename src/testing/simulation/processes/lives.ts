@@ -5,7 +5,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
 import { nodeOf } from '../../../node/node.ts';
-import { openHost } from '../../../node/opening.ts';
+import { openLayers } from '../../../node/opening.ts';
 import type { ObservedEvent } from '../../../ports/observer.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint } from '../../../raft/membership.ts';
@@ -82,7 +82,7 @@ async function openLife(world: World, life: Life): Promise<void> {
   const { seat, clock } = life;
   const { nodeId, disk } = seat;
   if (seat.entryToSkip !== undefined) await skipIfOrdered(life);
-  const host = await openHost(
+  const host = await openLayers(
     {
       nodeId,
       listen: seat.endpoint,

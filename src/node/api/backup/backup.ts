@@ -1,0 +1,178 @@
+// Backs up a running cluster as one stream: the partition map, and a copy of each of its partitions
+// with the entries up to one cut (`cut.ts`). The backup contains everything that was acknowledged
+// before it began. `sources.ts` chooses the copies.
+
+import { createHash } from 'node:crypto';
+import type { Cut } from '../../../backup/origin.ts';
+import { assert } from '../../../base/assert.ts';
+import { utf8Bytes } from '../../../base/bytes.ts';
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { nextTurn } from '../../../base/sleep.ts';
+import { encodeSystemState } from '../../../cluster/system-state.ts';
+import { encodeRuns } from '../../../ports/run.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Entry } from '../../../raft/types.ts';
+import type { BackupPartition } from '../../shared/index.ts';
+import {
+  backupFileName,
+  clusterIdOf,
+  encodeManifest,
+  entriesPart,
+  FrameKind,
+  frameOf,
+  gapsOf,
+  isNodeStopped,
+  machinePart,
+} from '../../shared/index.ts';
+import type { HeldCopy } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+import { indexIn, memberWithoutCuts } from './cut.ts';
+import { entriesIn } from './entries.ts';
+import { notCopied } from './local-copies.ts';
+import { beginCopying, type Copying, copyIn, dropSource, holdCopies } from './sources.ts';
+
+type Copy = Omit<HeldCopy, 'free'>;
+
+/**
+ * Bytes after which the backup yields to the event loop. A store and a receiver that work in memory
+ * would never yield.
+ */
+export const turnBytesMax = 1_048_576;
+
+/**
+ * Produces the stream of a backup (`shared/formats/backup.ts`).
+ *
+ * @throws QUEUE_FULL another backup is in progress
+ * @throws PARTITION_BUSY, PEER_UNAVAILABLE, errors of reads: a partition cannot be copied now
+ * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, DISK_FULL, WAL_FAILED, WAL_CORRUPT, ABORTED
+ */
+export async function* backUp(
+  api: Api,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array, undefined> {
+  if (api.backups.isRunning) {
+    throw new KommanderError(
+      'a backup of this node is already running; try again when it has finished',
+      {
+        code: 'QUEUE_FULL',
+        details: { nodeId: api.settings.nodeId },
+      },
+    );
+  }
+  api.backups.isRunning = true;
+  try {
+    yield* streamOf(await beginCopying({ api, signal }));
+  } finally {
+    api.backups.isRunning = false;
+  }
+}
+
+async function* streamOf(copying: Copying): AsyncGenerator<Uint8Array, undefined> {
+  const { api } = copying;
+  const peer = memberWithoutCuts(api);
+  if (peer !== undefined)
+    api.observe({ level: 'warn', name: 'backup-not-consistent', fields: { peer } });
+  // Every leader has answered, so this timestamp is not below the timestamp of any acknowledged
+  // entry.
+  const begunAt = api.time.hybrid.now();
+  try {
+    // The receiver learns that the backup has begun before the snapshots are taken, which may take
+    // long.
+    yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(0, 'state')));
+    const cut = await holdCopies(copying);
+    const partitions = [yield* contentOf(copying, 0, systemCopy(copying), undefined)];
+    for (const partitionId of copying.map.entries.keys()) {
+      const copy = await copyIn(copying, partitionId);
+      yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(partitionId, copy.facts.kind)));
+      partitions.push(yield* contentOf(copying, partitionId, copy, cut));
+      dropSource(copying, partitionId);
+    }
+    const manifest = {
+      clusterId: clusterIdOf(api.cluster.genesis),
+      nodeId: api.settings.nodeId,
+      timestamp: cut?.timestamp ?? begunAt,
+      ...(cut && { consistent: true as const }),
+      partitions,
+    };
+    yield* frameOf(FrameKind.manifest, encodeManifest(manifest));
+  } finally {
+    for (const partitionId of copying.sources.keys()) dropSource(copying, partitionId);
+  }
+}
+
+/** A snapshot of partition 0 could have a later map than the one that the copies fit. */
+function systemCopy({ api, map, system: { index, term } }: Copying): Copy {
+  const bytes = encodeSystemState({ ...api.cluster.roster, map });
+  const parts = [{ name: machinePart, byteLength: bytes.byteLength }];
+  const timestamp = api.time.hybrid.now();
+  return {
+    facts: { kind: 'state', index, term, timestamp, machineIndex: 0, parts },
+    async *pieces() {
+      yield { bytes, end: bytes.byteLength };
+    },
+  };
+}
+
+/** Produces the file of a partition: its copy, and the entries from there to the cut. */
+async function* contentOf(
+  copying: Copying,
+  partition: PartitionId,
+  copy: Copy,
+  cut: Cut | undefined,
+): AsyncGenerator<Uint8Array, BackupPartition> {
+  const { api, signal } = copying;
+  const hash = createHash('sha256');
+  let byteLength = 0;
+  let turnBytes = 0;
+  async function* framed(bytes: Uint8Array): AsyncGenerator<Uint8Array, undefined> {
+    hash.update(bytes);
+    byteLength += bytes.byteLength;
+    yield* frameOf(FrameKind.bytes, bytes);
+    turnBytes += bytes.byteLength;
+    if (turnBytes >= turnBytesMax) {
+      turnBytes = 0;
+      await nextTurn(api.replicas.settings.clock);
+    }
+    checkNotEnded(api, signal);
+  }
+  checkNotEnded(api, signal);
+  for await (const { bytes } of copy.pieces(0)) yield* framed(bytes);
+  const { facts } = copy;
+  const copiedBytes = byteLength;
+  const index = cut === undefined ? facts.index : indexIn(cut, partition);
+  assert(facts.index <= index, 'a cut has all that was applied before it');
+  let last: Pick<Entry, 'index' | 'term'> = facts;
+  const range = { partitionId: partition, afterIndex: facts.index, throughIndex: index };
+  for await (const entries of entriesIn(copying, range)) {
+    last = entries.at(-1) ?? last;
+    yield* framed(Buffer.concat(encodeRuns(entries)));
+  }
+  if (last.index < index) throw notCopied(partition, 'its log was removed or replaced meanwhile');
+  const { kind } = facts;
+  const file = backupFileName(partition, kind);
+  const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
+  const gaps = gapsOf(api.cluster.genesis.gaps, partition);
+  const whole = { ...head, ...facts, ...(gaps.length > 0 && { gaps }) };
+  if (index === facts.index) return whole;
+  const end = { index, term: last.term, timestamp: Math.max(facts.timestamp, cut?.timestamp ?? 0) };
+  if (whole.kind === 'log') return { ...whole, ...end };
+  const parts = [...whole.parts, { name: entriesPart, byteLength: byteLength - copiedBytes }];
+  return { ...whole, ...end, parts, baseIndex: facts.index, baseTerm: facts.term };
+}
+
+function checkNotEnded(api: Api, signal: AbortSignal | undefined): void {
+  if (api.node.failure !== undefined) throw withoutEffect(api.node.failure);
+  if (isNodeStopped(api)) {
+    throw new KommanderError('the node was closed during the backup', {
+      code: 'NODE_CLOSED',
+      details: { nodeId: api.settings.nodeId },
+      mayHaveCommitted: false,
+    });
+  }
+  if (signal?.aborted !== true) return;
+  throw new KommanderError('the backup was aborted by its caller', {
+    code: 'ABORTED',
+    cause: signal.reason,
+    mayHaveCommitted: false,
+  });
+}

@@ -1,0 +1,37 @@
+// Reads the committed entries that lead from a copy to a cut, as a feed does: from this node's log,
+// or else from that of any peer.
+
+import type { EntryRange } from '../../../backup/origin.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Entry } from '../../../raft/types.ts';
+import { nowMs } from '../../shared/index.ts';
+import { type Cursor, nextPage } from '../feed/sources.ts';
+import { type BackupWork, isOutdated, notCopied, stepLimits } from './local-copies.ts';
+
+/** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
+export async function* entriesIn(
+  work: BackupWork,
+  { partitionId, afterIndex, throughIndex }: EntryRange,
+): AsyncGenerator<readonly Entry[], undefined> {
+  const { signal } = work;
+  const options = signal === undefined ? {} : { signal };
+  const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
+  while (cursor.nextIndex <= throughIndex) {
+    const page = await appliedPage(work, cursor).catch((error: unknown) => {
+      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isOutdated(error)) throw error;
+    });
+    if (page === undefined) return;
+    const wanted = page.slice(0, throughIndex + 1 - cursor.nextIndex);
+    cursor.nextIndex += wanted.length;
+    yield wanted;
+  }
+}
+
+async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly Entry[]> {
+  const { deadlineMs } = stepLimits(work);
+  do {
+    const page = await nextPage(work.api, cursor);
+    if (page.length > 0) return page;
+  } while (nowMs(work.api) < deadlineMs);
+  throw notCopied(cursor.partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
+}

@@ -1,0 +1,95 @@
+// Holds this node's logs from where the continuous backup ends, so that any node can continue it.
+// The held entries have a bound. Beyond it, or on a full disk, they are given up, and the backup
+// continues with new snapshots after a gap.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import {
+  continuousBackupOwner,
+  hasReplica,
+  isDiskFull,
+  type Partition,
+} from '../../replica/index.ts';
+import type { BackupHold, Continuous } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+import { holdLogAfter } from './local-copies.ts';
+
+/** Marks of one hold. With fewer, more bytes seem to be held than are. */
+const marksMax = 64;
+
+/** Holds the whole log of every partition that has no hold yet. */
+export function holdAll(api: Api, continuous: Continuous): void {
+  for (const partition of api.replicas.partitions.values()) {
+    const { id, raft, ranging } = partition;
+    if (id === 0 || continuous.holds.has(partition) || ranging.applied.isEmptied) continue;
+    // A log that is being opened may add its replica to the members only in a later entry.
+    const isMember = hasReplica(partition) || api.node.tickCount === 0;
+    if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) continue;
+    const hold = { held: undefined, index: 0, marks: [markOf(partition)] };
+    continuous.holds.set(partition, hold);
+    moveHold(api, partition, hold, raft.log.compactedIndex);
+  }
+}
+
+export function reviewHolds(api: Api, continuous: Continuous): void {
+  const { holds, logs, settings } = continuous;
+  const needless = new Map(logs?.needless.map(({ partitionId, index }) => [partitionId, index]));
+  const weights: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
+  holdAll(api, continuous);
+  for (const [partition, hold] of holds) {
+    const { id } = partition;
+    const index = needless.get(id);
+    // The backup has passed the merge or removal.
+    const isPassed = index === undefined && id < (logs?.nextPartitionId ?? 0);
+    if (isRetired(api.cluster.map, id) ? isPassed : !hasReplica(partition)) {
+      hold.held?.release();
+      holds.delete(partition);
+      continue;
+    }
+    moveHold(api, partition, hold, index ?? 0);
+    weights.push({ partition, hold, bytes: heldBytesOf(partition, hold) });
+  }
+  continuous.heldBytes = weights.reduce((sum, { bytes }) => sum + bytes, 0);
+  const bytesMax = isDiskFull(api.replicas) ? 0 : settings.heldBytesMax;
+  if (continuous.heldBytes <= bytesMax) return;
+  for (const { partition, hold, bytes } of weights.sort((a, b) => b.bytes - a.bytes)) {
+    if (continuous.heldBytes <= bytesMax) break;
+    continuous.heldBytes -= bytes;
+    moveHold(api, partition, hold, partition.applying.lastApplied);
+  }
+  api.observe({ level: 'warn', name: 'backup-log-released', fields: { bytesMax } });
+}
+
+/** Holds the entries after `index`. A hold never goes back. */
+function moveHold(api: Api, partition: Partition, hold: BackupHold, index: LogIndex): void {
+  const afterIndex = Math.max(index, hold.index, partition.raft.log.compactedIndex);
+  const former = hold.held;
+  if (former !== undefined && afterIndex === hold.index) return;
+  hold.index = afterIndex;
+  try {
+    hold.held = holdLogAfter(api, partition, afterIndex, continuousBackupOwner);
+  } catch (error) {
+    // The application has taken all holds. The next review tries again.
+    if (!isKommanderError(error, 'TOO_MANY_HOLDS')) throw error;
+    hold.held = undefined;
+  }
+  former?.release();
+}
+
+function markOf({ applying, retention }: Partition): BackupHold['marks'][number] {
+  return { index: applying.lastApplied, bytes: retention.appliedBytes };
+}
+
+/** Notes the present size of the log, and estimates the size of its held entries. */
+function heldBytesOf(partition: Partition, { marks, index }: BackupHold): number {
+  const now = markOf(partition);
+  if (marks.length === marksMax) marks.pop();
+  if (now.index > (marks.at(-1)?.index ?? 0)) marks.push(now);
+  while ((marks[1]?.index ?? Infinity) <= index) marks.shift();
+  const [first = now] = marks;
+  const bytes = now.bytes - first.bytes;
+  // The entries from before this node's start were not weighed, and count as the later ones do.
+  const unweighedCount = Math.max(0, first.index - index);
+  return Math.round(bytes * (1 + unweighedCount / Math.max(1, now.index - first.index)));
+}

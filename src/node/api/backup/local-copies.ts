@@ -1,0 +1,233 @@
+// Holds a replica's state, or its log if it takes no snapshots, for a backup of this node or of a
+// peer. A state is written to this node's disk first, so a slow receiver blocks neither the state
+// machine nor the application of entries.
+
+import { must } from '../../../base/assert.ts';
+import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { encodeRuns } from '../../../ports/run.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { termAt } from '../../../raft/log.ts';
+import type { LogIndex, Snapshot } from '../../../raft/types.ts';
+import { backOff } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  checkTrusted,
+  damageOf,
+  decidedEntries,
+  endSnapshotHold,
+  firstRangeState,
+  holdLog,
+  isAtVersion,
+  isDamaged,
+  openStored,
+  partitionMoved,
+  partitionOf,
+  readHere,
+  submitSnapshotWait,
+} from '../../replica/index.ts';
+import type { LogHold, NamedSnapshot, ReadResult, WaitLimits } from '../../shared/index.ts';
+import {
+  checkOpen,
+  decodeDescriptor,
+  limitsOf,
+  originalIndex,
+  pieceBytesMax,
+  storedData,
+  waited,
+} from '../../shared/index.ts';
+import type { CopyPiece, HeldCopy } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+
+/** The node and the signal of the backup for which a function works. */
+export interface BackupWork {
+  readonly api: Api;
+  readonly signal: AbortSignal | undefined;
+  /** The entries up to a later cut will be added, so a copy need not be the latest. */
+  readonly isForCut?: boolean;
+}
+
+/** A partition with the keys that it has in one version of the map. */
+export interface VersionedRange {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+}
+
+export interface WantedCopy extends VersionedRange {
+  /** The copy must include this entry. */
+  readonly index: LogIndex;
+  /** The entries after a state are held with it. */
+  readonly holdsLog?: boolean;
+}
+
+/** The limits of one read or call. */
+export function stepLimits({ api, signal }: BackupWork): WaitLimits {
+  return { ...limitsOf(api, {}), signal };
+}
+
+/**
+ * Waits until this node's replica has applied everything acknowledged so far.
+ * @throws PARTITION_BUSY it is in doubt; and as a read
+ */
+export async function catchUpHere(
+  work: BackupWork,
+  { partitionId, rangeVersion }: VersionedRange,
+): Promise<ReadResult> {
+  const { api } = work;
+  checkOpen(api);
+  const partition = partitionOf(api.replicas, partitionId);
+  // A linearizable read could wake the partition.
+  const isAsleep = work.isForCut === true && partition.quiet.sleep !== undefined;
+  const consistency = isAsleep ? 'local' : 'linearizable';
+  const read = { ...stepLimits(work), consistency, mayForward: true } as const;
+  const position = await readHere(api.replicas, partition, read, rangeVersion);
+  if (partition.outcomes !== undefined)
+    await checkTrusted(api.replicas, partition, [api.settings.nodeId]);
+  return position;
+}
+
+export function isCopiedAsLog({ machine }: Partition): boolean {
+  return machine?.snapshot === undefined;
+}
+
+/** @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica does not have what is wanted any more */
+export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
+  const partition = partitionOf(work.api.replicas, wanted.partitionId);
+  if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
+  if (wanted.holdsLog !== true) return holdState(work, partition, wanted);
+  const hold = holdLogAfter(work.api, partition, partition.applying.lastApplied);
+  try {
+    const copy = await holdState(work, partition, wanted);
+    const free = (): void => {
+      hold.release();
+      copy.free();
+    };
+    return { ...copy, free };
+  } catch (error) {
+    hold.release();
+    throw error;
+  }
+}
+
+/** Holds what the log has after a stored index. @throws TOO_MANY_HOLDS */
+export function holdLogAfter(
+  api: Api,
+  partition: Partition,
+  index: LogIndex,
+  owner = 'backup',
+): LogHold {
+  const afterIndex = Math.max(index, partition.raft.log.compactedIndex);
+  const fromIndex = originalIndex(partition.gaps, afterIndex) + 1;
+  return holdLog(api.replicas, partition, { fromIndex, owner });
+}
+
+function checkHas(api: Api, partition: Partition, { rangeVersion, index }: WantedCopy): void {
+  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  checkOpen(api);
+  if (isDamaged(partition)) throw damageOf(partition);
+  // After a restart, the replica may have applied less than it has told a peer.
+  if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
+    throw partitionMoved(partition.id);
+}
+
+async function holdState(
+  { api, signal }: BackupWork,
+  partition: Partition,
+  wanted: WantedCopy,
+): Promise<HeldCopy> {
+  // A snapshot takes as long as its state needs.
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
+  // The backup of another node goes first.
+  for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
+    await backOff(api.peers, limits, attempt);
+  checkHas(api, partition, wanted);
+  const { index, term, data } = await waited<Snapshot>(limits, (wait) =>
+    submitSnapshotWait(api.replicas, partition, {
+      wait,
+      index: partition.applying.lastApplied,
+    }),
+  );
+  const { stored, clock, machineIndex, parts, range = firstRangeState } = decodeDescriptor(data);
+  const snapshot = must(stored, 'the snapshot of a state machine is stored');
+  const free = (): void => {
+    // After the node has closed, the next start removes the snapshot.
+    if (api.node.state !== 'closed') endSnapshotHold(api.replicas, partition, snapshot.name);
+  };
+  if (range.version !== wanted.rangeVersion) {
+    free();
+    throw partitionMoved(partition.id);
+  }
+  return {
+    facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
+    pieces: (start) => statePieces(api, partition, snapshot, start),
+    free,
+  };
+}
+
+async function* statePieces(
+  api: Api,
+  partition: Partition,
+  stored: NamedSnapshot,
+  offset: number,
+): AsyncGenerator<CopyPiece> {
+  const reader = await openStored(api.replicas, partition, stored);
+  try {
+    let end = offset;
+    for await (const bytes of storedData(reader, {
+      offset,
+      byteLength: stored.byteLength - offset,
+    })) {
+      end += bytes.byteLength;
+      yield { bytes, end };
+    }
+  } finally {
+    await reader.close();
+  }
+}
+
+async function holdEntries(
+  work: BackupWork,
+  partition: Partition,
+  wanted: WantedCopy,
+): Promise<HeldCopy> {
+  const { api } = work;
+  const { id: partitionId, raft, applying } = partition;
+  // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
+  // machine.
+  while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
+  checkHas(api, partition, wanted);
+  const { lastApplied: index } = applying;
+  const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
+  const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
+  const hold = holdLogAfter(api, partition, baseIndex);
+  return {
+    facts: { kind: 'log', index, term, timestamp: api.time.hybrid.now(), baseIndex, baseTerm },
+    async *pieces(start) {
+      for (let end = start; baseIndex + end < index; ) {
+        if (!api.replicas.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
+          throw notCopied(partitionId, 'its log was removed or replaced meanwhile');
+        const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };
+        const entries = await api.replicas.wal.read({ ...range, bytesMax: pieceBytesMax });
+        end += entries.length;
+        yield {
+          bytes: Buffer.concat([...encodeRuns(decidedEntries(api.replicas, partition, entries))]),
+          end,
+        };
+      }
+    },
+    free: () => hold.release(),
+  };
+}
+
+export function isOutdated(error: unknown): boolean {
+  return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
+}
+
+export function notCopied(partitionId: PartitionId, reason: string): KommanderError {
+  return new KommanderError(
+    `the backup could not copy partition ${partitionId}: ${reason}; make the backup again`,
+    {
+      code: 'PARTITION_BUSY',
+      details: { partitionId, reason },
+    },
+  );
+}

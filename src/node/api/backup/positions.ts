@@ -1,0 +1,149 @@
+// Asks all nodes where the logs of their replicas stand, in one call to each. No core gets a
+// message, so no partition wakes. A leader's word counts once a quorum of its voters has named the
+// same term, as with a read index (dissertation 6.4).
+
+import { list, optional, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type VoterSets, voteResult } from '../../../raft/quorum.ts';
+import { hasCommittedInTerm } from '../../../raft/read-index.ts';
+import { type LogIndex, type ReplicaId, Role, type Term } from '../../../raft/types.ts';
+import { roundTripLimits } from '../../control/index.ts';
+import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { isAtVersion, isFenced, pauseAppending, resumeAppending } from '../../replica/index.ts';
+import type { Api } from '../state/context.ts';
+import { type BackupWork, stepLimits } from './local-copies.ts';
+
+/** What a leader that has committed an entry of its term says of its log. */
+export interface Lead extends VoterSets {
+  readonly term: Term;
+  readonly commitIndex: LogIndex;
+  readonly lastIndex: LogIndex;
+  /**
+   * The version of the range at `commitIndex`, and for partition 0 that of the map; undefined while
+   * it may be changing.
+   */
+  readonly version: number | undefined;
+  /** The applied version of a service; 0 for any other machine. */
+  readonly machineVersion: number;
+}
+
+export type Leads = ReadonlyMap<PartitionId, Lead>;
+
+/** A replica that leads, or follows a leader. */
+interface Position {
+  readonly partitionId: PartitionId;
+  readonly replicaId: ReplicaId;
+  readonly term: Term;
+  readonly lead: Lead | undefined;
+}
+
+/**
+ * The confirmed leaders of `ids`. Resolves as soon as there are all, so a slow node that leads
+ * nothing delays nobody.
+ *
+ * @param pauseMs how long each node appends nothing; 0 ends a pause
+ */
+export function findLeads(
+  work: BackupWork,
+  ids: readonly PartitionId[],
+  pauseMs: number,
+): Promise<Leads> {
+  const { control, peers, settings } = work.api;
+  // Not with the caller's signal: the call that ends a pause must be sent in any case.
+  const limits = roundTripLimits({ control, limits: stepLimits({ ...work, signal: undefined }) });
+  const heard = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
+  const leads = new Map<PartitionId, Lead>();
+  const { promise, resolve, reject } = Promise.withResolvers<Leads>();
+  const take = (positions: readonly Position[]): void => {
+    for (const position of positions) {
+      const known = heard.get(position.partitionId);
+      if (known === undefined || leads.has(position.partitionId)) continue;
+      known.push(position);
+      const lead = known.find((each) => each.lead && isConfirmed(each.lead, known))?.lead;
+      if (lead !== undefined) leads.set(position.partitionId, lead);
+    }
+    if (leads.size === ids.length) resolve(leads);
+  };
+  const calls = [...connectedIds(peers), settings.nodeId].map((nodeId) =>
+    callPeer(peers, nodeId, { topic: positionsTopic, request: pauseMs, limits }).then(
+      take,
+      (error: unknown) => {
+        // A node that does not answer confirms nothing.
+        if (!isKommanderError(error)) throw error;
+      },
+    ),
+  );
+  Promise.all(calls).then(() => resolve(leads), reject);
+  return promise;
+}
+
+function isConfirmed(lead: Lead, positions: readonly Position[]): boolean {
+  const votes = new Map(positions.map(({ replicaId, term }) => [replicaId, term === lead.term]));
+  return voteResult(lead, votes) === 'won';
+}
+
+/** During a readmission, a node has two replicas. */
+const replicaIds = list(whole, 2 * memberCountMax);
+
+export const positionsTopic: Topic<number, readonly Position[], Api> = {
+  name: 'backup-positions',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: whole,
+  response: list(
+    record<Position>({
+      partitionId: whole,
+      replicaId: whole,
+      term: whole,
+      lead: optional(
+        record<Lead>({
+          term: whole,
+          commitIndex: whole,
+          lastIndex: whole,
+          version: optional(whole),
+          machineVersion: whole,
+          voters: replicaIds,
+          votersOutgoing: replicaIds,
+        }),
+      ),
+    }),
+    // A node may still have partitions that have left the map.
+    2 * partitionCountMax,
+  ),
+  answer(api, pauseMs) {
+    const { replicas } = api;
+    if (pauseMs > 0) pauseAppending(replicas, pauseMs);
+    else resumeAppending(replicas);
+    const positions: Position[] = [];
+    for (const partition of replicas.partitions.values()) {
+      const { id: replicaId, currentTerm: term, leader } = partition.raft;
+      if (leader === undefined || partition.stopped !== undefined) continue;
+      const lead = leadOf(api, partition);
+      positions.push({ partitionId: partition.id, replicaId, term, lead });
+    }
+    return positions;
+  },
+};
+
+function leadOf(api: Api, partition: Partition): Lead | undefined {
+  const { raft } = partition;
+  if (raft.role !== Role.leader || !hasCommittedInTerm(raft)) return undefined;
+  const { commitIndex, lastIndex } = raft.log;
+  const { voters, votersOutgoing } = raft.confState;
+  const version = committedVersion(api, partition);
+  const machineVersion = partition.versioning?.agenda.version ?? 0;
+  const place = { term: raft.currentTerm, commitIndex, lastIndex };
+  return { ...place, version, machineVersion, voters, votersOutgoing };
+}
+
+function committedVersion({ cluster, replicas }: Api, partition: Partition): number | undefined {
+  const { id, raft, applying, ranging } = partition;
+  if (id === 0)
+    return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
+  const { version } = ranging.applied;
+  return isAtVersion(partition, version) && !isFenced(replicas, partition) ? version : undefined;
+}

@@ -1,0 +1,250 @@
+// Finds copies of all partitions that fit one version of the map, so that every key is in exactly
+// one of them. A split or merge costs only the copies of its own partitions
+// (docs/internals/backups.md#a-single-backup).
+
+import type { Cut } from '../../../backup/origin.ts';
+import { must } from '../../../base/assert.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { refreshMap } from '../../control/index.ts';
+import { backOff, earlierMember, poll, retry, retryOn } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  damageOf,
+  hasOtherVoter,
+  hasReplica,
+  isDamaged,
+  isInDoubt,
+  partitionOf,
+  trustedSources,
+} from '../../replica/index.ts';
+import { checkOpen, limitsIn } from '../../shared/index.ts';
+import type { HeldCopy } from '../state/backup.ts';
+import { memberWithoutCuts, settledMap, takeCut } from './cut.ts';
+import {
+  type BackupWork,
+  catchUpHere,
+  holdHere,
+  isCopiedAsLog,
+  isOutdated,
+  notCopied,
+  stepLimits,
+  type VersionedRange,
+  type WantedCopy,
+} from './local-copies.ts';
+import { type CaughtUp, catchUpThere, holdThere } from './remote-copies.ts';
+
+/** Partitions that ask their leaders at a time. */
+const readsMax = 64;
+/** Snapshots that are taken at a time; each may hold a whole state in memory. */
+const snapshotsMax = 2;
+/**
+ * Rounds for the partitions that have changed. The pauses between them add up to about 30 election
+ * timeouts.
+ */
+const roundsMax = 128;
+/** Copies that may fail for a damaged store before the backup does. */
+const damagesMax = 16;
+/** Pauses without a running rebuild after which a backup gives up on a damaged replica. */
+const idlePausesMax = 32;
+
+interface Source extends VersionedRange, CaughtUp {
+  copy: HeldCopy | undefined;
+}
+
+export interface Copying extends BackupWork {
+  /** The map, without the splits and merges that are under way. */
+  map: PartitionMap;
+  /** The position of partition 0 when `map` was read. */
+  system: CaughtUp;
+  /** Invariant: each source has the version that its range has in `map`. */
+  readonly sources: Map<PartitionId, Source>;
+  damageCount: number;
+}
+
+/**
+ * Finds, for every partition, a replica that has everything acknowledged so far. Nothing is held
+ * yet.
+ */
+export async function beginCopying(given: BackupWork): Promise<Copying> {
+  const work = { ...given, isForCut: memberWithoutCuts(given.api) === undefined };
+  const copying: Copying = {
+    ...work,
+    ...(await readMap(work)),
+    sources: new Map(),
+    damageCount: 0,
+  };
+  await complete(copying, () => findSources(copying));
+  return copying;
+}
+
+/**
+ * Holds all copies, and takes a cut that comes after them; the map is final then. There is no cut
+ * while a member runs an earlier release. Logs cannot be split, and are then held only while they
+ * are copied.
+ */
+export async function holdCopies(copying: Copying): Promise<Cut | undefined> {
+  const { api, sources, isForCut } = copying;
+  let cut: Cut | undefined;
+  await complete(copying, async () => {
+    await findSources(copying);
+    const unheld = [...sources.values()].filter(({ copy }) => copy === undefined);
+    await forEach(copying, { ranges: unheld, countMax: snapshotsMax }, async (source) => {
+      if (isForCut || !isCopiedAsLog(partitionOf(api.replicas, source.partitionId)))
+        await hold(copying, source);
+    });
+    if (!isForCut || sources.size < copying.map.entries.size) return;
+    cut = await takeCut(copying);
+    adoptMap(copying, cut.map);
+  });
+  return cut;
+}
+
+/** The copy of a partition of the final map. */
+export async function copyIn(copying: Copying, partitionId: PartitionId): Promise<HeldCopy> {
+  const source = must(copying.sources.get(partitionId), 'every partition has its source');
+  try {
+    return source.copy ?? (await hold(copying, source));
+  } catch (error) {
+    throw isOutdated(error)
+      ? notCopied(partitionId, 'its log was removed or replaced meanwhile')
+      : error;
+  }
+}
+
+/** Frees the partition's copy, if one is held. */
+export function dropSource({ sources }: Copying, partitionId: PartitionId): void {
+  sources.get(partitionId)?.copy?.free();
+  sources.delete(partitionId);
+}
+
+/** Repeats `round` with newer maps until every partition has its source. @throws PARTITION_BUSY */
+async function complete(copying: Copying, round: () => Promise<void>): Promise<void> {
+  for (let count = 1; ; count++) {
+    const { version } = copying.map;
+    await round();
+    const missingId = [...copying.map.entries.keys()].find((id) => !copying.sources.has(id));
+    if (missingId === undefined) return;
+    if (count === roundsMax) throw notCopied(missingId, 'it is still being split, merged or moved');
+    if (copying.api.cluster.map.version === version)
+      await backOff(copying.api.peers, stepLimits(copying), count);
+    const { system, map } = await readMap(copying);
+    copying.system = system;
+    adoptMap(copying, map);
+  }
+}
+
+function adoptMap(copying: Copying, map: PartitionMap): void {
+  copying.map = map;
+  for (const [id, { rangeVersion }] of copying.sources) {
+    if (map.entries.get(id)?.rangeVersion !== rangeVersion) dropSource(copying, id);
+  }
+}
+
+async function readMap(work: BackupWork): Promise<Pick<Copying, 'map' | 'system'>> {
+  const { api } = work;
+  const system = await catchUp(work, { partitionId: 0, rangeVersion: 0 });
+  if (system.nodeId !== api.settings.nodeId) await refreshMap(api.control, stepLimits(work));
+  return { system, map: settledMap(api.cluster.map) };
+}
+
+function findSources(copying: Copying): Promise<void> {
+  const ranges = [...copying.map.entries.values()].filter(
+    ({ partitionId }) => !copying.sources.has(partitionId),
+  );
+  return forEach(copying, { ranges, countMax: readsMax }, async ({ partitionId, rangeVersion }) => {
+    const range = { partitionId, rangeVersion };
+    copying.sources.set(partitionId, {
+      ...range,
+      ...(await catchUp(copying, range)),
+      copy: undefined,
+    });
+  });
+}
+
+/** A replica in doubt is busy: it hands over, and is then left out. */
+const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE', 'PARTITION_BUSY');
+
+export async function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
+  const { api } = work;
+  const own = api.replicas.partitions.get(range.partitionId);
+  if (own !== undefined && hasReplica(own) && isDamaged(own)) await awaitRebuild(work, own);
+  const attempt = async (): Promise<CaughtUp> => {
+    if (own !== undefined && isInDoubt(own) && (await staysInDoubt(work, own)))
+      return catchUpThere(work, range);
+    const mayCopyRemotely =
+      api.cluster.map.version > 0 || earlierMember(api.peers, 'map') === undefined;
+    if (mayCopyRemotely && !hasReplica(partitionOf(api.replicas, range.partitionId)))
+      return catchUpThere(work, range);
+    return { ...(await catchUpHere(work, range)), nodeId: api.settings.nodeId };
+  };
+  return await retry(api.peers, stepLimits(work), whenLeaderless, attempt);
+}
+
+/** A peer holds one copy for this node, which the rebuild needs. @throws APPLY_FAILED */
+async function awaitRebuild({ api, signal }: BackupWork, partition: Partition): Promise<void> {
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
+  for (let count = 0; isDamaged(partition); ) {
+    checkOpen(api);
+    if (count === idlePausesMax || !hasOtherVoter(partition)) throw damageOf(partition);
+    if (api.rebuilding.size === 0) count += 1;
+    await backOff(api.peers, limits, idlePausesMax);
+  }
+}
+
+/** Waits for the rebuild of a replica in doubt if one is due, for the same reason. */
+async function staysInDoubt(work: BackupWork, partition: Partition): Promise<boolean> {
+  const { replicas, rebuilding, peers } = work.api;
+  const isRebuilding = (): boolean => rebuilding.has(partition.id);
+  const isDue = (): boolean =>
+    partition.outcomes?.doubt?.isChecked === false ||
+    trustedSources(replicas, partition).length > 0;
+  const limits = { ...limitsIn(replicas, replicas.settings.electionMs), signal: work.signal };
+  await poll(peers, limits, () => isRebuilding() || !isDue());
+  await poll(peers, { ...limits, deadlineMs: Number.POSITIVE_INFINITY }, () => !isRebuilding());
+  return isInDoubt(partition);
+}
+
+async function hold(copying: Copying, source: Source): Promise<HeldCopy> {
+  const wanted = { ...source, holdsLog: copying.isForCut === true };
+  source.copy = await holdOn(copying, source.nodeId, wanted);
+  return source.copy;
+}
+
+export function holdOn(work: BackupWork, nodeId: NodeId, wanted: WantedCopy): Promise<HeldCopy> {
+  const isHere = nodeId === work.api.settings.nodeId;
+  return isHere ? holdHere(work, wanted) : holdThere(work, nodeId, wanted);
+}
+
+/**
+ * A partition that has changed loses its source. Other errors are thrown when no work is under way,
+ * so no hold is missed.
+ */
+async function forEach<Range extends VersionedRange>(
+  copying: Copying,
+  { ranges, countMax }: { readonly ranges: readonly Range[]; readonly countMax: number },
+  work: (range: Range) => Promise<void>,
+): Promise<void> {
+  const errors: unknown[] = [];
+  const attempt = (range: Range): Promise<void> =>
+    work(range).catch((error: unknown) => {
+      // The next round finds a rebuilt replica here, or another leader.
+      const isOfDamage =
+        isKommanderError(error, 'APPLY_FAILED') &&
+        copying.damageCount++ < damagesMax &&
+        hasPeers(copying, range);
+      if (isOutdated(error) || isOfDamage) dropSource(copying, range.partitionId);
+      else errors.push(error);
+    });
+  for (let at = 0; at < ranges.length; at += countMax) {
+    await Promise.all(ranges.slice(at, at + countMax).map(attempt));
+    if (errors.length > 0) throw errors[0];
+  }
+}
+
+function hasPeers({ api }: BackupWork, { partitionId }: VersionedRange): boolean {
+  const partition = api.replicas.partitions.get(partitionId);
+  return partition !== undefined && (!hasReplica(partition) || hasOtherVoter(partition));
+}

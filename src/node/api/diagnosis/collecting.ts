@@ -1,0 +1,123 @@
+// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held
+// up; a peer that misses one call is not asked again.
+
+import { nextTurn } from '../../../base/sleep.ts';
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import {
+  inquiryObstacle,
+  otherMembers,
+  peerHas,
+  readPeerClocks,
+  tryInquire,
+} from '../../peers/index.ts';
+import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
+import { backupStatus } from '../backup/continuous.ts';
+import type { Api } from '../state/context.ts';
+import { machineVersions } from '../upgrade/versions.ts';
+import type { Facts, ServiceReport, StoreReport } from './facts.ts';
+import { machineFacts } from './machine-rules.ts';
+import { nodeReport } from './node-report.ts';
+import { serviceReports, servicesTopic, watchServices } from './service-report.ts';
+import { latestReports } from './service-rules.ts';
+import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
+import { storeReports, storesTopic } from './store-rules.ts';
+import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
+
+/** @param partitionId undefined: all partitions */
+export async function collectFacts(api: Api, partitionId?: PartitionId): Promise<Facts> {
+  const peers = otherMembers(api.peers);
+  const reports = new Map<NodeId, NodeReport>();
+  const stores = new Map<NodeId, readonly StoreReport[]>();
+  const stateSizes = new Map<PartitionId, number>();
+  /** @returns the report with only the largest states */
+  const noteSizes = (report: StateReport): StateReport => {
+    for (const { partitionId: id, stateBytes } of report.largestStates)
+      stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
+    return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
+  };
+  const serviceFacts: ServiceReport[] = [];
+  const askReport = async (peer: NodeId): Promise<void> => {
+    const [report, states, troubles = [], ofServices = []] = await Promise.all([
+      tryInquire(api.peers, peer, { topic: nodeTopic, request: undefined }),
+      tryInquire(api.peers, peer, { topic: stateTopic, request: undefined }),
+      tryInquire(api.peers, peer, { topic: storesTopic, request: undefined }),
+      peerHas(api.peers, peer, 'journals')
+        ? tryInquire(api.peers, peer, { topic: servicesTopic, request: undefined })
+        : undefined,
+    ]);
+    stores.set(peer, troubles);
+    for (const each of ofServices) serviceFacts.push(each);
+    if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
+  };
+  const [versions] = await Promise.all([
+    machineVersions(api, partitionId),
+    readPeerClocks(api.peers),
+    watchServices(api),
+    ...peers.map(askReport),
+  ]);
+  const ids = partitionId === undefined ? partitionIdsOf(api.cluster.map) : [partitionId];
+  const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
+  const add = (replicas: readonly ReplicaReport[]): void => {
+    for (const replica of replicas) partitions.get(replica.partitionId)?.push(replica);
+  };
+  for (let at = 0; at < ids.length; at += pagePartitionsMax) {
+    const partitionIds = ids.slice(at, at + pagePartitionsMax);
+    const reporters = partitionId === undefined ? [api.settings.nodeId, ...reports.keys()] : [];
+    const askPage = async (peer: NodeId): Promise<void> => {
+      const request = { partitionIds, leaders: reporters.filter((other) => other !== peer) };
+      const replicas = await tryInquire(api.peers, peer, { topic: replicasTopic, request });
+      if (replicas === undefined) reports.delete(peer);
+      else add(replicas);
+    };
+    add(replicaReports(api, { partitionIds, leaders: [] }));
+    const turn = nextTurn(api.settings.clock);
+    await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
+  }
+  const own = {
+    ...nodeReport(api),
+    ...noteSizes(stateReport(api, Number.POSITIVE_INFINITY)),
+  };
+  for (const report of serviceReports(api)) serviceFacts.push(report);
+  // Only the service knows the size of a state in SQLite.
+  for (const { partitionId: id, stateBytes } of latestReports(serviceFacts))
+    if (stateBytes !== undefined) stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
+  const absent = peers.filter((peer) => !reports.has(peer));
+  return {
+    own,
+    reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
+    absences: new Map(
+      absent.map((peer) => [peer, inquiryObstacle(api.peers, peer) ?? 'no-answer']),
+    ),
+    partitions,
+    stores: stores.set(own.nodeId, storeReports(api)),
+    stateSizes,
+    versions,
+    services: serviceFacts,
+    backup: backupStatus(api),
+    ...machineFacts(api),
+  };
+}
+
+/** The facts of this node alone, with only those replicas that are remarkable. */
+export function ownFacts(api: Api): Facts {
+  const own = { ...nodeReport(api), ...stateReport(api) };
+  const leaders = [...api.peers.replicaIds.keys()];
+  const replicas = replicaReports(api, {
+    partitionIds: partitionIdsOf(api.cluster.map),
+    leaders,
+  });
+  const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
+  const stores = new Map([[own.nodeId, storeReports(api)]]);
+  return {
+    own,
+    reports: [own],
+    absences: new Map(),
+    partitions,
+    stores,
+    services: serviceReports(api),
+    backup: backupStatus(api),
+    ...machineFacts(api),
+  };
+}

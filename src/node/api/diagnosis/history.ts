@@ -1,0 +1,120 @@
+// Keeps the history (`state/diagnosis.ts`) by looking at the node at every tick, so that the path
+// of a write pays nothing for it.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { changeAt } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type LogIndex, Role } from '../../../raft/types.ts';
+import { countSilence, hasContact } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { hasReplica, isRestoring } from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Awaited, Delay } from '../state/diagnosis.ts';
+import { watchServices } from './service-report.ts';
+
+const syncSamplesMax = 15;
+
+export function tickHistory(api: Api, latenessMs: number): void {
+  const { history } = api;
+  const totalMs = api.replicas.wal.blockedMs?.() ?? 0;
+  const storeMs = Math.max(0, totalMs - history.storeBlockedMs);
+  history.storeBlockedMs = totalMs;
+  if (latenessMs >= api.settings.electionMs)
+    history.blocked = {
+      atMs: nowMs(api),
+      forMs: latenessMs,
+      isByDisk: 2 * storeMs > latenessMs,
+    };
+  noteSyncs(api, { latenessMs, storeMs });
+  notePeers(api);
+  if (api.node.tickCount % api.settings.electionTicks !== 0 || api.node.state !== 'running') return;
+  noteDelays(api);
+  noteChanges(api);
+  void watchServices(api);
+}
+
+/** A replica may fall asleep while its state machine still works. */
+export function noteUnwatched({ history }: Api, { id, applying, raft }: Partition): void {
+  if (applying.lastApplied < raft.log.commitIndex && !history.delays.has(id))
+    history.delays.set(id, new Map());
+}
+
+function noteSyncs(
+  api: Api,
+  { latenessMs, storeMs }: Record<'latenessMs' | 'storeMs', number>,
+): void {
+  const { history } = api;
+  const { writer } = api.replicas;
+  const count = writer.syncCount - history.syncCount;
+  if (count === 0) return;
+  // A store that blocks measures its own time. With any other store, a blocked event loop hears
+  // late of a sync, through no fault of the disk.
+  const lostMs = latenessMs < api.settings.tickMs ? 0 : latenessMs;
+  const meanMs = (storeMs || Math.max(0, writer.syncMs - history.syncMs - lostMs)) / count;
+  if (history.syncs.push({ atMs: nowMs(api), meanMs }) > syncSamplesMax) history.syncs.shift();
+  history.syncCount = writer.syncCount;
+  history.syncMs = writer.syncMs;
+}
+
+function notePeers(api: Api): void {
+  const { history, peers } = api;
+  const { removedAtMs } = history;
+  countSilence(peers);
+  for (const peer of history.peerIds) if (!peers.table.has(peer)) removedAtMs.set(peer, nowMs(api));
+  history.peerIds = [...peers.table.keys()];
+  for (const [peer, atMs] of removedAtMs)
+    if (peers.table.has(peer) || nowMs(api) - atMs >= thresholds.removalMs)
+      removedAtMs.delete(peer);
+}
+
+function noteDelays(api: Api): void {
+  const all = new Map<PartitionId, ReadonlyMap<Awaited, Delay>>();
+  const delayed = [...api.history.delays.keys()].flatMap(
+    (id) => api.replicas.partitions.get(id) ?? [],
+  );
+  for (const partition of new Set([
+    ...api.replicas.turns.watched,
+    ...api.replicas.quiet.campaigners,
+    ...delayed,
+  ])) {
+    if (partition.stopped !== undefined || !hasReplica(partition)) continue;
+    const delays = delaysOf(api, partition);
+    if (delays !== undefined) all.set(partition.id, delays);
+  }
+  api.history.delays = all;
+}
+
+/**
+ * Measures times, not distances: under load, a healthy replica is always thousands of entries
+ * behind.
+ */
+function delaysOf(api: Api, { id, raft, applying }: Partition): Map<Awaited, Delay> | undefined {
+  const before = api.history.delays.get(id);
+  let delays: Map<Awaited, Delay> | undefined;
+  const follow = (awaited: Awaited, index: LogIndex, targetIndex: LogIndex): void => {
+    if (index >= targetIndex) return;
+    const last = before?.get(awaited);
+    delays ??= new Map();
+    if (last !== undefined && index < last.targetIndex)
+      delays.set(awaited, { ...last, waitedMs: last.waitedMs + api.settings.electionMs });
+    else delays.set(awaited, { targetIndex, waitedMs: 0, formerMs: last?.waitedMs ?? 0 });
+  };
+  const { commitIndex, lastIndex } = raft.log;
+  if (raft.leader === undefined) follow('leader', 0, Number.POSITIVE_INFINITY);
+  if (!isRestoring(applying)) follow('apply', applying.lastApplied, commitIndex);
+  if (raft.role !== Role.leader) return delays;
+  follow('commit', commitIndex, lastIndex);
+  for (const [replicaId, { matchIndex }] of raft.progress)
+    if (hasContact(api.peers, api.peers.nodeIds.get(replicaId) ?? ''))
+      follow(replicaId, matchIndex, commitIndex);
+  return delays;
+}
+
+function noteChanges(api: Api): void {
+  const { changes } = api.history;
+  for (const [version, { phase }] of changes)
+    if (changeAt(api.cluster.map, version)?.phase !== phase) changes.delete(version);
+  for (const { version, phase } of api.cluster.map.changes)
+    if (!changes.has(version)) changes.set(version, { phase, sinceMs: nowMs(api) });
+}

@@ -1,0 +1,173 @@
+// `explain`, `overview` and `report` of a node.
+
+import { invalidArgument } from '../../../base/errors.ts';
+import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import { machineField, partitionsOfSpace } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { shownMember } from '../../control/index.ts';
+import { readPeerClocks } from '../../peers/index.ts';
+import { checkedKey, partitionOf } from '../../replica/index.ts';
+import type {
+  DiagnosisMethods,
+  ExplainOptions,
+  Explanation,
+  Finding,
+  NodeOverview,
+  PartitionOverview,
+  ReplicaReport,
+} from '../../shared/index.ts';
+import { badArgument, checkOpen, clusterIdOf, spaceOfName } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { explainPartition } from './answers.ts';
+import { collectFacts, ownFacts } from './collecting.ts';
+import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
+import { findingsAbout, findingsOf, shortened, wholeFindingsOf } from './rules.ts';
+import { serviceRows } from './service-rows.ts';
+import { versionsById } from './version-rules.ts';
+
+export function diagnosisMethods(api: Api): DiagnosisMethods {
+  const { nodeId } = api.settings;
+  let collecting: Promise<Facts> | undefined;
+  /** Callers that ask about the whole cluster at the same time share the work. */
+  const collect = (partitionId?: PartitionId): Promise<Facts> => {
+    if (api.node.failure === undefined) checkOpen(api);
+    if (partitionId !== undefined) return collectFacts(api, partitionId);
+    collecting ??= collectFacts(api).finally(() => {
+      collecting = undefined;
+    });
+    return collecting;
+  };
+  return {
+    async explain(options = {}) {
+      const partitionId = askedPartition(api, options);
+      const facts = await collect(partitionId);
+      const reportedBy = facts.reports.map((report) => report.nodeId).sort();
+      if (partitionId === undefined)
+        return { nodeId, reportedBy, findings: findingsOf(facts), ...leadersOf(facts) };
+      const findings = findingsAbout(facts, partitionId);
+      return {
+        nodeId,
+        reportedBy,
+        findings,
+        partition: {
+          ...explainPartition(facts, partitionId),
+          ...machineField(api.cluster.map, partitionId),
+        },
+      };
+    },
+    async overview() {
+      const facts = await collect();
+      // A refused node has only the map with which the cluster was formed.
+      const versions = versionsById(facts);
+      const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
+      const findings = wholeFindingsOf(facts);
+      const named = findingIndexesById(findings);
+      const rows = serviceRows(facts);
+      return {
+        nodeId,
+        clusterId: clusterIdOf(api.cluster.genesis),
+        findings: findings.map(shortened),
+        nodes: nodeRows(api, facts),
+        partitions: partitions.map(([id, replicas]) => ({
+          ...partitionRow(id, replicas),
+          ...machineField(api.cluster.map, id),
+          ...(versions.has(id) && { machineVersion: versions.get(id) }),
+          ...(named.has(id) && { findingIndexes: named.get(id) }),
+          stateBytes: facts.stateSizes?.get(id),
+        })),
+        ...(rows.length > 0 && { services: rows }),
+        ...(facts.backup && { backup: facts.backup }),
+      };
+    },
+    report: () => ownReport(api),
+  };
+}
+
+export function ownReport(api: Api): ReturnType<DiagnosisMethods['report']> {
+  void readPeerClocks(api.peers);
+  const facts = ownFacts(api);
+  return { ...facts.own, findings: findingsOf(facts) };
+}
+
+function askedPartition(api: Api, options: ExplainOptions): PartitionId | undefined {
+  if (typeof options !== 'object' || options === null) throw badArgument('options', options);
+  const { partitionId, key, machine } = options;
+  if (key === undefined && machine === undefined)
+    return partitionId === undefined ? undefined : partitionOf(api.replicas, partitionId).id;
+  if (partitionId !== undefined)
+    throw invalidArgument('key', 'name a partition or a key, not both');
+  const { map } = api.cluster;
+  const space = machine === undefined ? 0 : spaceOfName(api.settings, map, machine);
+  if (space === undefined) throw badArgument('machine', `"${machine}" has no partitions`);
+  if (key === undefined && partitionsOfSpace(map, space).length > 1)
+    throw badArgument('key', `"${machine}" has several partitions; give one of its keys too`);
+  const hash = key === undefined ? 0 : hashOfKey(checkedKey(key), map.keyRouting);
+  return partitionOfHash(map.ranges, space * hashEnd + hash);
+}
+
+function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {
+  if (own.state !== 'running') return {};
+  const knownCount = [...partitions.values()].filter(leaderAmong).length;
+  return { leaders: { knownCount, partitionCount: partitions.size } };
+}
+
+function findingIndexesById(findings: readonly Finding[]): Map<PartitionId, number[]> {
+  const indexes = new Map<PartitionId, number[]>();
+  for (const [at, { partitionIds = [] }] of findings.entries())
+    for (const id of partitionIds) indexes.set(id, [...(indexes.get(id) ?? []), at]);
+  return indexes;
+}
+
+function nodeRows(api: Api, { own, reports, absences }: Facts): NodeOverview[] {
+  return api.cluster.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
+    const connection = own.connections.find(({ peer }) => peer === nodeId);
+    const report = reports.find((each) => each.nodeId === nodeId);
+    return {
+      nodeId,
+      endpoint:
+        nodeId === own.nodeId ? api.control.gossip.endpoint : (connection?.endpoint ?? endpoint),
+      // The map has the zones only where the balancer runs.
+      zone: report?.zone ?? api.cluster.map.sites.find((site) => site.nodeId === nodeId)?.zone,
+      phase,
+      report,
+      absence: report === undefined ? (absences.get(nodeId) ?? 'not-connected') : undefined,
+      silentMs: connection?.silentMs ?? 0,
+    };
+  });
+}
+
+function partitionRow(
+  partitionId: PartitionId,
+  replicas: readonly ReplicaReport[],
+): PartitionOverview {
+  const best: Partial<ReplicaReport> = bestReplica(replicas) ?? {};
+  const { term = 0, voters = [], learners = [], commitIndex = 0, behind = [], log } = best;
+  const isLeader = best.nodeId !== undefined && best.leader === best.nodeId;
+  const [last] = behind
+    .filter(({ matchIndex }) => matchIndex < commitIndex)
+    .sort((a, b) => a.matchIndex - b.matchIndex);
+  // Without a leader, each replica tells its own position, and one that is silent may lack all.
+  const positionOf = (nodeId: NodeId): number =>
+    replicas.find((each) => each.nodeId === nodeId)?.commitIndex ?? 0;
+  const lowestIndex = isLeader
+    ? (last?.matchIndex ?? commitIndex)
+    : Math.min(commitIndex, ...[...voters, ...learners].map(positionOf));
+  const isLagUnknown = !isLeader || lagOf(commitIndex, lowestIndex) === undefined;
+  return {
+    partitionId,
+    leader: leaderAmong(replicas),
+    term,
+    voters,
+    ...(best.votersOutgoing?.length ? { votersOutgoing: best.votersOutgoing } : {}),
+    learners,
+    commitIndex,
+    isAsleep: best.isAsleep ?? false,
+    lagEntries: commitIndex - lowestIndex,
+    ...(isLagUnknown && { isLagUnknown }),
+    laggingNode: last?.nodeId,
+    logEntries: log?.entries ?? 0,
+    bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,
+    keptBy: log?.keptBy,
+  };
+}

@@ -1,0 +1,106 @@
+// The facts of this node. The rules judge them.
+
+import { releaseVersion } from '../../../base/release.ts';
+import { thresholds } from '../../../base/thresholds.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { hasContact, otherDirectoryOf, otherMembers } from '../../peers/index.ts';
+import { hasReplica, isLeading } from '../../replica/index.ts';
+import type { ConnectionReport, NodeReport, RangeChangeReport } from '../../shared/index.ts';
+import { metersJson, nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { errorReport } from './replica-report.ts';
+
+/** One or two slow syncs do not make a slow disk. */
+const syncSamplesMin = 3;
+
+export function nodeReport(api: Api): NodeReport {
+  const { settings, history } = api;
+  const { writer } = api.replicas;
+  const { blocked } = history;
+  const replicas = [...api.replicas.partitions.values()].filter(
+    (each) => hasReplica(each) && (each.id === 0 || api.cluster.map.entries.has(each.id)),
+  );
+  return {
+    nodeId: settings.nodeId,
+    release: releaseVersion,
+    state: api.node.state,
+    failure: api.node.failure && errorReport(api.node.failure),
+    wallMs: settings.clock.wallMs(),
+    uptimeMs: msSince(api, history.startedAtMs),
+    electionMs: api.settings.electionMs,
+    replicaCount: replicas.length,
+    leaderCount: replicas.filter((each) => isLeading(api.replicas, each)).length,
+    meters: metersJson(api.replicas),
+    disk: {
+      space: api.replicas.wal.space?.(),
+      fullMs: writer.fullSinceMs === undefined ? undefined : msSince(api, writer.fullSinceMs),
+      syncMs: recentSyncMs(api),
+      busyMs: busyMs(api),
+    },
+    blocked:
+      blocked !== undefined && msSince(api, blocked.atMs) < thresholds.recentMs
+        ? {
+            forMs: Math.round(blocked.forMs),
+            agoMs: msSince(api, blocked.atMs),
+            isByDisk: blocked.isByDisk,
+          }
+        : undefined,
+    certificate: api.peers.transport.certificate?.(),
+    connections: otherMembers(api.peers).map((peer) => connectionReport(api, peer)),
+    removals: [...history.removedAtMs].map(([nodeId, atMs]) => ({
+      nodeId,
+      agoMs: msSince(api, atMs),
+    })),
+    rangeChanges: rangeChangeReports(api),
+  };
+}
+
+function msSince(api: Api, atMs: number): number {
+  return Math.max(0, Math.round(nowMs(api) - atMs));
+}
+
+function recentSyncMs(api: Api): number | undefined {
+  const times = api.history.syncs
+    .filter(({ atMs }) => msSince(api, atMs) < thresholds.recentMs)
+    .map(({ meanMs }) => Math.round(meanMs * 1_000) / 1_000)
+    .sort((a, b) => a - b);
+  return times.length < syncSamplesMin ? undefined : times[(times.length - 1) >> 1];
+}
+
+/**
+ * For how long the present write has been running, without the time for which the event loop stood
+ * still.
+ */
+function busyMs(api: Api): number {
+  const { busySinceMs = Number.POSITIVE_INFINITY } = api.replicas.writer;
+  const sinceMs = Math.max(busySinceMs, api.history.blocked?.atMs ?? busySinceMs);
+  return Math.max(0, msSince(api, sinceMs) - msSince(api, api.node.timerDueMs));
+}
+
+function connectionReport(api: Api, peer: NodeId): ConnectionReport {
+  const { peers, settings } = api;
+  const { silentTicks = 0, clock, endpoint, isConnected = false } = peers.table.get(peer) ?? {};
+  const other = otherDirectoryOf(peers, peer);
+  return {
+    peer,
+    endpoint,
+    isConnected,
+    silentMs: hasContact(peers, peer) ? 0 : Math.max(1, silentTicks) * settings.tickMs,
+    failure: isConnected ? undefined : peers.transport.failureOf?.(peer),
+    directory: other && (other.isEmpty ? 'empty' : 'other'),
+    clock: clock && {
+      aheadMs: Math.round(clock.originMs + nowMs(api) - settings.clock.wallMs()),
+      errorMs: clock.errorMs,
+    },
+  };
+}
+
+function rangeChangeReports(api: Api): RangeChangeReport[] {
+  return api.cluster.map.changes.map(({ version, kind, sourceId, targetId, phase }) => {
+    const known = api.history.changes.get(version);
+    const isKnown = known?.phase === phase;
+    const phaseMs = isKnown ? msSince(api, known.sinceMs) : 0;
+    const problem = isKnown ? api.control.partitionWork.driven.get(version) : undefined;
+    return { kind, sourceId, targetId, phase, phaseMs, problem };
+  });
+}

@@ -1,0 +1,131 @@
+// The facts of one replica. Collecting them only reads, so a replica that sleeps stays asleep.
+
+import type { KommanderError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { nodesOf, otherDirectoryOf } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
+import type { ReplicaReport } from '../../shared/index.ts';
+import { messageText, usualCheckpoint } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Awaited } from '../state/diagnosis.ts';
+
+/** A log is long when it holds as much as should have led to this many checkpoints. */
+const longCheckpoints = 4;
+
+export function replicaReport(api: Api, partition: Partition): ReplicaReport {
+  const { raft, applying, stopped } = partition;
+  const { commitIndex, lastIndex } = raft.log;
+  const leader = leaderNode(api.replicas, partition);
+  const isLeader = isLeading(api.replicas, partition);
+  return {
+    partitionId: partition.id,
+    nodeId: api.settings.nodeId,
+    role: raft.role,
+    term: raft.currentTerm,
+    leader,
+    voters: namesOf(api, raft.confState.voters),
+    votersOutgoing: namesOf(api, raft.confState.votersOutgoing),
+    learners: namesOf(api, raft.confState.learners),
+    lastIndex,
+    commitIndex,
+    lastApplied: applying.lastApplied,
+    isAsleep: partition.quiet.sleep !== undefined,
+    queuedProposals: partition.proposals.entries,
+    leaderlessMs: leader === undefined ? delayMs(api, partition, 'leader') : 0,
+    commitDelayMs: isLeader && commitIndex < lastIndex ? delayMs(api, partition, 'commit') : 0,
+    applyDelayMs: applying.lastApplied < commitIndex ? delayMs(api, partition, 'apply') : 0,
+    behind: isLeader ? replicasBehind(api, partition) : [],
+    log: logReport(api, partition),
+    stopped: stopped && errorReport(stopped),
+  };
+}
+
+/**
+ * Whether a rule might find something in the replica's report. The check is cheap enough for all
+ * replicas.
+ */
+export function isRemarkable(api: Api, partition: Partition): boolean {
+  if (leaderNode(api.replicas, partition) === undefined) return true;
+  return api.history.delays.has(partition.id) || isLogLong(api, partition);
+}
+
+export function errorReport({ code, message, cause }: KommanderError): {
+  code: string;
+  message: string;
+} {
+  const isUntold = cause instanceof Error && !message.includes(cause.message);
+  const text = isUntold ? `${message} (cause: ${cause.message})` : message;
+  return { code, message: messageText(text) };
+}
+
+function namesOf(api: Api, replicas: readonly ReplicaId[]): NodeId[] {
+  const names = replicas.map((replica) => api.peers.nodeIds.get(replica));
+  return names.every((name) => name !== undefined) ? names.sort() : nodesOf(api.peers, replicas);
+}
+
+function delayMs(api: Api, partition: Partition, awaited: Awaited): number {
+  const delay = api.history.delays.get(partition.id)?.get(awaited);
+  return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
+}
+
+/**
+ * The index up to which the node has confirmed the leader's log; 0 if it has confirmed nothing.
+ * What a lost directory had confirmed is void.
+ */
+export function confirmedIndex(
+  api: Api,
+  { raft, lag }: Partition,
+  { nodeId, replicaId }: { readonly nodeId: NodeId; readonly replicaId: ReplicaId },
+): LogIndex {
+  if (otherDirectoryOf(api.peers, nodeId) !== undefined) return 0;
+  // A replica that is down tells a new leader nothing.
+  return raft.progress.get(replicaId)?.matchIndex || (lag.peerIndexes?.get(replicaId) ?? 0);
+}
+
+function replicasBehind(api: Api, partition: Partition): ReplicaReport['behind'] {
+  const { progress, log } = partition.raft;
+  const behind: ReplicaReport['behind'][number][] = [];
+  for (const [replicaId, known] of progress) {
+    const nodeId = api.peers.nodeIds.get(replicaId);
+    if (nodeId === undefined) continue;
+    const matchIndex = confirmedIndex(api, partition, { nodeId, replicaId });
+    if (matchIndex >= log.lastIndex) continue;
+    const ms = matchIndex < log.commitIndex ? delayMs(api, partition, replicaId) : 0;
+    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: known.state === 'snapshot' });
+  }
+  return behind;
+}
+
+function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
+  const { log } = partition.raft;
+  const kept = logKeeper(api.replicas, partition);
+  const owner = 'owner' in kept ? kept.owner.toWellFormed() : undefined;
+  return {
+    entries: log.lastIndex - log.compactedIndex,
+    bytesSinceCheckpoint: partition.checkpoints.bytes,
+    isLong: isLogLong(api, partition),
+    keptBy: kept.reason,
+    keeper: 'nodeId' in kept ? kept.nodeId : owner,
+  };
+}
+
+function isLogLong({ settings }: Api, partition: Partition): boolean {
+  const { raft, checkpoints, storage } = partition;
+  const heldEntries = checkpoints.index - raft.log.compactedIndex - settings.trailingEntries;
+  const entries = checkpoints.entries + Math.max(0, heldEntries);
+  const bytes = checkpoints.bytes + (heldEntries > 0 ? heldEntries * meanEntryBytes(partition) : 0);
+  // No checkpoint is due before the log is as large as the snapshot.
+  if (bytes < longCheckpoints * (storage.durableBase?.stored?.byteLength ?? 0)) return false;
+  return (
+    entries >= longCheckpoints * (settings.checkpointEntries || usualCheckpoint.entries) ||
+    bytes >= longCheckpoints * (settings.checkpointBytes || usualCheckpoint.bytes)
+  );
+}
+
+/** The mean size of the entries that were applied last. The size of older entries is not known. */
+function meanEntryBytes({ retention, applying }: Partition): number {
+  const { index = 0, bytes = 0 } = retention.marks[0] ?? {};
+  return (retention.appliedBytes - bytes) / Math.max(1, applying.lastApplied - index);
+}

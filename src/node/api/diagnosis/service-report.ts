@@ -1,0 +1,158 @@
+// Watches the consumers and timers of the services that have replicas on this node. A machine may
+// be in another thread, so it is asked when its state has changed, and the answer is kept.
+
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
+import type { Answer, Troubles } from '../../../typed/service/answering.ts';
+import type { Backlog } from '../../../typed/service/backlogs.ts';
+import type { FailedTimer } from '../../../typed/service/failed-timers.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import type { Topic } from '../../peers/index.ts';
+import {
+  hasReplica,
+  machineNameOf,
+  observeMassEvent,
+  type Partition,
+  stateBytesOf,
+} from '../../replica/index.ts';
+import type { Api } from '../state/context.ts';
+import type { ServiceHistory } from '../state/diagnosis.ts';
+import type { ServiceReport } from './facts.ts';
+import { healthCodec } from './health-rules.ts';
+import { stageOf } from './service-rules.ts';
+import { thousandths } from './state-report.ts';
+
+const call = { name: '_troubles', key: '', firstVersion: 1, lastVersion: 1 };
+
+/** Called once per election timeout, and before an explanation. Never rejects. */
+export async function watchServices(api: Api): Promise<void> {
+  const { partitions } = api.replicas;
+  const { services: known } = api.history;
+  for (const id of known.keys()) if (!isWatched(api, partitions.get(id))) known.delete(id);
+  const asked: Promise<void>[] = [];
+  for (const partition of partitions.values()) {
+    if (!isWatched(api, partition)) continue;
+    const history: ServiceHistory = known.get(partition.id) ?? {
+      index: 0,
+      isAsking: false,
+      stages: new Map(),
+    };
+    known.set(partition.id, history);
+    // What a machine reports of itself changes with the time too.
+    const isCurrent = history.index === partition.applying.lastApplied && !history.troubles?.health;
+    if (history.isAsking || isCurrent) logStages(api, partition, history);
+    else asked.push(ask(api, partition, history));
+  }
+  await Promise.all(asked);
+}
+
+function isWatched({ cluster }: Api, partition: Partition | undefined): boolean {
+  if (partition?.versioning === undefined || partition.stopped) return false;
+  const { journal, hasHealth, version } = partition.versioning.agenda;
+  return (
+    (journal !== undefined || hasHealth === true) &&
+    version > 0 &&
+    hasReplica(partition) &&
+    cluster.map.entries.has(partition.id)
+  );
+}
+
+async function ask(api: Api, partition: Partition, history: ServiceHistory): Promise<void> {
+  const { id: partitionId, machine, applying } = partition;
+  const index = applying.lastApplied;
+  history.isAsking = true;
+  try {
+    const request = encodeRequest({ ...call, inputs: [api.settings.clock.wallMs()] }, 0);
+    const bytes = await machine?.query?.(request);
+    history.troubles = bytes && ((dataCodec.decode(bytes) as Answer)[1] as Troubles);
+    history.index = index;
+    logStages(api, partition, history);
+  } catch (error) {
+    // A machine that cannot answer has a finding of its own, and is asked again.
+    api.replicas.observe({
+      level: 'debug',
+      name: 'service-not-watched',
+      fields: { partitionId, error },
+    });
+  } finally {
+    history.isAsking = false;
+  }
+}
+
+/** Logs each consumer once when it gets stuck, blocks writes or is overtaken. */
+function logStages(api: Api, partition: Partition, history: ServiceHistory): void {
+  const before = history.stages;
+  if (before.size === 0 && !history.troubles?.backlogs.length) return;
+  history.stages = new Map();
+  for (const backlog of history.troubles?.backlogs ?? []) {
+    const stage = stageOf(backlog, api.settings.clock.wallMs());
+    if (stage === undefined) continue;
+    history.stages.set(backlog.name, stage);
+    if (before.get(backlog.name) === stage) continue;
+    const machine = nameOf(api, partition);
+    const fields = { machine, consumer: backlog.name, partitionId: partition.id };
+    const level = stage === 'stuck' ? 'warn' : 'error';
+    observeMassEvent(api.replicas, { level, name: `consumer-${stage}`, fields });
+  }
+}
+
+function nameOf({ cluster, replicas }: Api, partition: Partition): string {
+  return machineField(cluster.map, partition.id).machine ?? machineNameOf(replicas, partition);
+}
+
+/** As of the last look. */
+export function serviceReports(api: Api): ServiceReport[] {
+  return [...api.history.services].flatMap(([partitionId, { troubles, index }]) => {
+    const partition = api.replicas.partitions.get(partitionId);
+    if (partition === undefined || troubles === undefined) return [];
+    return {
+      ...troubles,
+      partitionId,
+      index,
+      machine: nameOf(api, partition),
+      version: partition.versioning?.agenda.version ?? 0,
+      stateBytes: troubles.stateBytes ?? stateBytesOf(api.replicas, partition),
+    };
+  });
+}
+
+export const servicesTopic: Topic<void, readonly ServiceReport[], Api> = {
+  name: 'diagnosis.services',
+  request: nothing,
+  response: list(
+    record<ServiceReport>({
+      partitionId: whole,
+      index: whole,
+      machine: text,
+      version: whole,
+      timerCount: whole,
+      dueMs: optional(whole),
+      stateBytes: optional(whole),
+      backlogs: list(
+        record<Backlog>({
+          name: text,
+          pendingSinceMs: optional(whole),
+          fullness: thousandths,
+          isOvertaken: flag,
+          isBlocking: flag,
+          failedCount: whole,
+        }),
+        1_048_576,
+      ),
+      failedTimer: optional(
+        record<FailedTimer>({
+          count: whole,
+          index: whole,
+          timeMs: whole,
+          command: text,
+          message: text,
+        }),
+      ),
+      health: optional(healthCodec),
+    }),
+    1_048_576,
+  ),
+  isReadOnly: true,
+  answer: serviceReports,
+};

@@ -1,0 +1,115 @@
+// The facts about the states that a node holds: its memory, their sizes, what is wrong with them,
+// its clock and its zone. These facts travel in a call of their own, because a release has fixed
+// the format of the other facts.
+
+import {
+  type Codec,
+  choice,
+  flag,
+  list,
+  nothing,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
+import { thresholds } from '../../../base/thresholds.ts';
+import type { MemoryReading } from '../../../ports/memory-gauge.ts';
+import type { Topic } from '../../peers/index.ts';
+import { stateSizes, troubledReplicas, verdictFields } from '../../replica/index.ts';
+import type {
+  BugReport,
+  MemoryStatus,
+  StateReport,
+  StateSize,
+  Verdict,
+} from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+
+/** Partitions in each list of a report. */
+export const reportedPartitionsMax = 100;
+
+/** @param sizesMax so many of the largest states are listed */
+export function stateReport(api: Api, sizesMax: number = reportedPartitionsMax): StateReport {
+  const { replicas } = api;
+  const troubled = troubledReplicas(replicas);
+  const bugs = [...api.history.bugs].flatMap(([partitionId, { count, index, message, atMs }]) => {
+    const agoMs = Math.round(nowMs(api) - atMs);
+    return agoMs < thresholds.bugMs ? { partitionId, count, index, message, agoMs } : [];
+  });
+  const failures = troubled.flatMap(([{ id: partitionId }, { failure: message }]) =>
+    message === undefined ? [] : { partitionId, message },
+  );
+  return {
+    memory: replicas.memory.status,
+    largestStates: stateSizes(replicas).slice(0, sizesMax),
+    differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
+    digestFailures: few(failures),
+    bugs: few(bugs),
+    clockJump: recentJump(api),
+    zone: api.settings.zone,
+  };
+}
+
+function recentJump(api: Api): StateReport['clockJump'] {
+  const { jump } = api.time;
+  if (jump === undefined) return undefined;
+  const agoMs = Math.round(nowMs(api) - jump.atMs);
+  const byMs = Math.abs(jump.byMs);
+  if (agoMs >= thresholds.clockJumpMs || byMs <= thresholds.clockOffMs) return undefined;
+  return { byMs, isForward: jump.byMs > 0, agoMs };
+}
+
+function few<Item>(items: readonly Item[]): readonly Item[] {
+  return items.slice(0, reportedPartitionsMax);
+}
+
+/** A number with three decimal places. */
+export const thousandths: Codec<number> = {
+  write: (writer, value) => whole.write(writer, Math.round(value * 1_000)),
+  read: (reader) => whole.read(reader) / 1_000,
+};
+
+const memory = record<MemoryStatus>({
+  process: optional(
+    record<MemoryReading>({
+      heapBytes: whole,
+      heapLimitBytes: whole,
+      residentBytes: whole,
+      residentLimitBytes: whole,
+    }),
+  ),
+  spareHeapBytes: whole,
+  stateBytes: whole,
+  quotaBytes: optional(whole),
+  nearestLimit: optional(choice(['heap', 'resident', 'quota'])),
+  fullness: thousandths,
+  isRefusing: flag,
+});
+
+/** The response lists all states, not only the largest. */
+export const stateTopic: Topic<void, StateReport, Api> = {
+  name: 'diagnosis.states',
+  request: nothing,
+  response: record<StateReport>({
+    memory,
+    largestStates: list(record<StateSize>({ partitionId: whole, stateBytes: whole }), 1_048_576),
+    differences: list(record<Verdict>(verdictFields), reportedPartitionsMax),
+    digestFailures: list(record({ partitionId: whole, message: text }), reportedPartitionsMax),
+    bugs: list(
+      record<BugReport>({
+        partitionId: whole,
+        count: whole,
+        index: whole,
+        message: text,
+        agoMs: whole,
+      }),
+      reportedPartitionsMax,
+    ),
+    clockJump: optional(record({ byMs: whole, isForward: flag, agoMs: whole })),
+    zone: optional(text),
+  }),
+  isReadOnly: true,
+  answer: (api) => stateReport(api, Number.POSITIVE_INFINITY),
+};

@@ -1,0 +1,190 @@
+// The troubles of the databases of services, the replicas in doubt or cut off by a skip, and the
+// findings about them. They travel in a call of their own, because releases have fixed the format
+// of the other facts.
+
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { few } from '../../../base/wording.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { peerLacks, type Topic } from '../../peers/index.ts';
+import {
+  doubtText,
+  hasOtherVoter,
+  isDamaged,
+  replicaNodes,
+  trustedSources,
+} from '../../replica/index.ts';
+import type { Finding } from '../../shared/index.ts';
+import { messageText } from '../../shared/index.ts';
+import { doubtedHere, healingLimits, troubledHere } from '../comparison/healing.ts';
+import type { Api } from '../state/context.ts';
+import type { Facts, StoreReport } from './facts.ts';
+import { about, partitionsText } from './partition-rules.ts';
+import { reportedPartitionsMax } from './state-report.ts';
+
+export function storeReports(api: Api): StoreReport[] {
+  const reports = [troubleReports, doubtReports, cutOffReports].flatMap((of) => of(api));
+  return reports.slice(0, reportedPartitionsMax);
+}
+
+/** A node of an earlier release cannot report this itself, so the message is its id. */
+function cutOffReports({ replicas, peers }: Api): StoreReport[] {
+  return [...replicas.skips.decided.keys()].flatMap((partitionId) => {
+    const partition = replicas.partitions.get(partitionId);
+    const members = partition === undefined ? [] : replicaNodes(replicas, partition);
+    const shared = { partitionId, kind: 'cutOff', hasPeers: true, isGivenUp: false };
+    return members
+      .filter((nodeId) => peerLacks(peers, nodeId, 'skips'))
+      .map((message) => ({ ...shared, message, failure: undefined }));
+  });
+}
+
+function doubtReports(api: Api): StoreReport[] {
+  return doubtedHere(api).flatMap((partition) => {
+    const doubt = partition.outcomes?.doubt;
+    if (doubt?.isChecked !== true) return [];
+    const { count = 0, replacedCount = 0, failure } = api.healings.get(partition.id) ?? {};
+    const isFutile = replacedCount >= healingLimits.replacedMax;
+    const again = isFutile ? `, although the replica was rebuilt ${replacedCount} times` : '';
+    const isRebuilt = trustedSources(api.replicas, partition).length > 0;
+    return {
+      partitionId: partition.id,
+      kind: 'doubted',
+      message: messageText(`in partition ${partition.id}, ${doubtText(doubt)}${again}`),
+      hasPeers: true,
+      isGivenUp: !isRebuilt || isFutile || count >= healingLimits.attemptsMax,
+      failure: failure && messageText(failure),
+    };
+  });
+}
+
+function troubleReports(api: Api): StoreReport[] {
+  return troubledHere(api)
+    .slice(0, reportedPartitionsMax)
+    .map((partition) => {
+      const { kind = '', message = '' } = partition.trouble ?? {};
+      const healing = isDamaged(partition) ? api.healings.get(partition.id) : undefined;
+      return {
+        partitionId: partition.id,
+        kind: isDamaged(partition) ? 'damaged' : kind,
+        message: messageText(message),
+        hasPeers: hasOtherVoter(partition),
+        isGivenUp: (healing?.count ?? 0) >= healingLimits.attemptsMax,
+        failure: healing?.failure && messageText(healing.failure),
+      };
+    });
+}
+
+export const storesTopic: Topic<void, readonly StoreReport[], Api> = {
+  name: 'diagnosis.stores',
+  request: nothing,
+  response: list(
+    record<StoreReport>({
+      partitionId: whole,
+      kind: text,
+      message: text,
+      hasPeers: flag,
+      isGivenUp: flag,
+      failure: optional(text),
+    }),
+    reportedPartitionsMax,
+  ),
+  isReadOnly: true,
+  answer: storeReports,
+};
+
+export function storeFindings({ stores }: Facts): Finding[] {
+  const cutOff = [...(stores?.values() ?? [])].flat().filter(({ kind }) => kind === 'cutOff');
+  const ofPeers = [...Map.groupBy(cutOff, ({ message }) => message)].map(cutOffFinding);
+  const own = [...(stores ?? [])].flatMap(([nodeId, reports]) => {
+    const groups = Map.groupBy(reports, (each) =>
+      [each.kind, each.hasPeers, each.isGivenUp].join(),
+    );
+    return [...groups.values()].flatMap((group) => findingOf(nodeId, group));
+  });
+  return [...own, ...ofPeers];
+}
+
+function cutOffFinding([nodeId, reports]: [NodeId, readonly StoreReport[]]): Finding {
+  const ids = [...new Set(reports.map(({ partitionId }) => partitionId))];
+  return {
+    nodeId,
+    ...about(ids),
+    cause: 'upgrade-needed',
+    severity: 'critical',
+    summary: `node ${nodeId} is cut off from ${partitionsText(ids)}`,
+    evidence: ['an operator has skipped an entry, which the release of this node cannot do'],
+    nextStep: `Upgrade node ${nodeId}. It then learns the skip from its peers.`,
+  };
+}
+
+/** @param reports alike but for their partitions and messages */
+function findingOf(nodeId: NodeId, reports: readonly StoreReport[]): Finding | [] {
+  const first = reports[0] as StoreReport;
+  const ids = reports.map(({ partitionId }) => partitionId);
+  const lines = reports.flatMap(({ message, failure }) =>
+    failure === undefined ? message : [message, `the last rebuild has failed, ${failure}`],
+  );
+  const shared = { nodeId, ...about(ids), evidence: few(lines) };
+  const subject = `the database of ${partitionsText(ids)} on node ${nodeId}`;
+  switch (first.kind) {
+    case 'damaged':
+      return {
+        ...shared,
+        cause: 'database-damaged',
+        severity: 'critical',
+        summary: `${subject} is damaged`,
+        nextStep: damageStep(nodeId, first),
+      };
+    case 'doubted':
+      return {
+        ...shared,
+        cause: 'replica-in-doubt',
+        severity: 'critical',
+        summary: `the replica of ${partitionsText(ids)} on node ${nodeId} is in doubt, and neither answers nor leads`,
+        nextStep: first.isGivenUp
+          ? `Deploy the same code of this version on all nodes. Then choose the replica that has what callers were given, and run \`${rebuildCommand(first.partitionId, nodeId)}\`.`
+          : 'The node takes the state of the majority by itself. Deploy the same code of this version on all nodes, or it will differ again.',
+      };
+    case 'full':
+      return {
+        ...shared,
+        cause: 'disk-full',
+        severity: 'critical',
+        summary: `the disk is full for ${subject}, whose entries wait`,
+        nextStep:
+          'Enlarge the disk of the option stateDirectory or make room on it, but delete nothing in that directory. No restart is needed.',
+      };
+    case 'held':
+      return {
+        ...shared,
+        cause: 'database-disturbed',
+        severity: 'warning',
+        summary: `another program makes the write-ahead log of ${subject} grow`,
+        nextStep: 'End its read transaction before the disk is full; `fuser FILE` names it.',
+      };
+    case 'reopened':
+      return {
+        ...shared,
+        cause: 'database-disturbed',
+        severity: 'warning',
+        summary: `the write-ahead log of ${subject} was deleted; nothing is lost`,
+        nextStep:
+          "Delete nothing in stateDirectory, and neither open nor copy its files in the node's own process, which thereby loses its locks. Make a backup instead.",
+      };
+    // A later release may know more kinds.
+    default:
+      return [];
+  }
+}
+
+function damageStep(nodeId: NodeId, { partitionId, hasPeers, isGivenUp }: StoreReport): string {
+  if (!hasPeers)
+    return 'No other voter has the state, and the replica stops when it meets the damage. Check the disk, and restore a backup.';
+  if (!isGivenUp) return 'The node rebuilds the replica from a peer by itself. Check its disk.';
+  return `The node has given up rebuilding the replica. Check its disk, then run \`${rebuildCommand(partitionId, nodeId)}\`, or restore a backup if no replica is sound.`;
+}
+
+function rebuildCommand(partitionId: PartitionId, nodeId: NodeId): string {
+  return `kommander rebuild ${partitionId} --node ${nodeId} --from TRUSTED`;
+}

@@ -1,0 +1,83 @@
+// The rules for attempts: which delivery of a record this is, which records are taken together,
+// and when one has failed for good.
+
+import { spanAt } from '../../../base/hash-spans.ts';
+import { type FailureReport, hashRange } from '../../../typed/service/deliveries.ts';
+import type { Stretch } from '../../../typed/service/marks.ts';
+import type { JournalRecord } from '../../../typed/service/store.ts';
+import type { WorkSettings } from './subscribe-options.ts';
+import type { ReadPage } from './subscription.ts';
+
+/** A record that has been lost with so many claims may kill its process, and is taken alone. */
+const suspectLostCount = 2;
+const backoffMsMax = 3_600_000;
+
+export interface Task {
+  readonly record: JournalRecord;
+  readonly hash: number;
+  readonly id: string;
+}
+
+export interface HandlerAttempt extends Task {
+  /** From 1. A claim that has run out counts for all records that were taken under it. */
+  readonly attempt: number;
+  readonly failedCount: number;
+  readonly isSuspect: boolean;
+  /** It has been lost on its own too, so its handler has certainly run, and has not returned. */
+  readonly isFatal: boolean;
+}
+
+/** The hashes that wait for another attempt at `timeMs`. */
+export function waitingHashes({ deliveries }: ReadPage, timeMs: number): number[] {
+  return (deliveries?.failures ?? []).flatMap(({ hash, dueMs }) => (dueMs > timeMs ? hash : []));
+}
+
+/** The first tasks that may begin in this state: one suspect, or all before the first one. */
+export function batchOf(tasks: readonly Task[], page: ReadPage, timeMs: number): HandlerAttempt[] {
+  const waiting = new Set(waitingHashes(page, timeMs));
+  const batch: HandlerAttempt[] = [];
+  for (const task of tasks) {
+    const { hash, record } = task;
+    if (waiting.has(hash) || record.position <= spanAt(page.positions, hash).value) continue;
+    const attempt = attemptAt(task, page);
+    if (attempt.isSuspect) return batch.length === 0 ? [attempt] : batch;
+    batch.push(attempt);
+  }
+  return batch;
+}
+
+function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): HandlerAttempt {
+  const { position } = record;
+  const failure = deliveries?.failures.find((it) => it.hash === hash && it.position === position);
+  const losses = (deliveries?.losses ?? []).filter(
+    (it) =>
+      it.fromHash <= hash && hash < it.endHash && it.after < position && position <= it.through,
+  );
+  const failedCount = failure?.count ?? 0;
+  const lostCount = losses.reduce((sum, { count }) => sum + count, 0);
+  const wasAlone = losses.some(({ after, through }) => through - after === 1);
+  return {
+    ...{ record, hash, id, failedCount, attempt: 1 + failedCount + lostCount },
+    isSuspect: lostCount >= suspectLostCount,
+    isFatal: wasAlone && lostCount > suspectLostCount,
+  };
+}
+
+export function stretchOf({ hash, record: { position } }: Task): Stretch {
+  return { ...hashRange(hash), after: position - 1, through: position };
+}
+
+/** @param isRun false for a fatal record that has had all its attempts, and is not run again */
+export function failureOf(
+  { attempts, backoffMs }: WorkSettings,
+  { hash, id, record, attempt, failedCount }: HandlerAttempt,
+  { error, isRun }: { readonly error: string; readonly isRun: boolean },
+): FailureReport {
+  const doubledMs = Math.min(backoffMs * 2 ** Math.min(attempt - 1, 32), backoffMsMax);
+  const waitMs = Math.max(backoffMs, doubledMs);
+  const report = { hash, position: record.position, count: failedCount + Number(isRun) };
+  if (attempt < attempts) return { ...report, backoffMs: waitMs };
+  const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };
+  // The wait counts only if the partition has no room for the record.
+  return { ...report, backoffMs: Math.max(waitMs, 1_000), final };
+}

@@ -1,0 +1,118 @@
+// What the assignments of one `consume` share: the handler, and the places in which it runs. An
+// assignment is the work on one partition under one claim.
+
+import type { Spans } from '../../../base/hash-spans.ts';
+import type { FailureReport } from '../../../typed/service/deliveries.ts';
+import type { Stretch } from '../../../typed/service/marks.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { WorkSettings } from './subscribe-options.ts';
+import type { Subscription } from './subscription.ts';
+
+export interface HandlerPool extends WorkSettings {
+  readonly subscription: Subscription;
+  readonly name: string;
+  readonly handler: (item: object) => unknown;
+  /** Never throws. */
+  readonly report: (error: unknown, item?: object) => void;
+  readonly stopping: AbortSignal;
+  /** By partition and range version. */
+  readonly assignments: Map<string, Assignment>;
+  /** The assignments that wait for a place, in order. */
+  readonly queue: Set<Assignment>;
+  /** The places that are reserved or in use. Invariant: at most `concurrency`. */
+  usedCount: number;
+  /** One suspect runs at a time, so that it costs no other suspect an attempt. */
+  hasSuspect: boolean;
+}
+
+export interface Assignment {
+  readonly pool: HandlerPool;
+  readonly range: MachineRange;
+  readonly runner: string;
+  /** Invariant: every record up to these positions is handled, or not for this consumer. */
+  readonly done: Spans;
+  /** The record that is being handled, by its hash. */
+  readonly running: Map<number, Stretch>;
+  /** The failures that the partition has not been told yet, by hash. */
+  readonly failures: Map<number, FailureReport>;
+  /** The place for the next handler. */
+  place: Place | undefined;
+  /** Whether the assignment has asked for a claim, which it must then end. */
+  hasClaimed: boolean;
+  /** When the last write began, on the monotonic clock. */
+  writtenAtMs: number;
+  /** Whether `done` is further than the partition knows. */
+  isAhead: boolean;
+  /** Whether the partition has had an entry since the assignment has last read it. */
+  isRung: boolean;
+  isWoken: boolean;
+  wake: (() => void) | undefined;
+}
+
+export interface Place {
+  readonly isSuspect: boolean;
+}
+
+/**
+ * Reserves a place, unless the assignment has one. Otherwise it queues, and is woken when to ask
+ * again.
+ */
+export function tryReserve(assignment: Assignment, isSuspect: boolean): boolean {
+  const { pool } = assignment;
+  if (assignment.place !== undefined) return true;
+  if (isSuspect && pool.hasSuspect) {
+    leaveQueue(assignment);
+    return false;
+  }
+  const [first] = pool.queue.add(assignment);
+  if (first !== assignment || pool.usedCount === pool.concurrency) return false;
+  pool.usedCount += 1;
+  pool.hasSuspect ||= isSuspect;
+  assignment.place = { isSuspect };
+  leaveQueue(assignment);
+  return true;
+}
+
+export function leaveQueue(assignment: Assignment): void {
+  if (assignment.pool.queue.delete(assignment)) wakeNext(assignment.pool);
+}
+
+/** Gives back the place that no handler has taken, and the one in the queue. */
+export function unreserve(assignment: Assignment): void {
+  const { place } = assignment;
+  assignment.place = undefined;
+  leaveQueue(assignment);
+  if (place !== undefined) free(assignment.pool, place);
+}
+
+export function free(pool: HandlerPool, { isSuspect }: Place): void {
+  pool.usedCount -= 1;
+  wakeNext(pool);
+  if (!isSuspect) return;
+  pool.hasSuspect = false;
+  for (const assignment of pool.assignments.values()) wake(assignment);
+}
+
+function wakeNext({ queue, usedCount, concurrency }: HandlerPool): void {
+  const [first] = queue;
+  if (first !== undefined && usedCount < concurrency) wake(first);
+}
+
+export function wake(assignment: Assignment): void {
+  assignment.isWoken = true;
+  assignment.wake?.();
+}
+
+/** Waits until the assignment is woken, unless that has happened since its last pause. */
+export async function pause(assignment: Assignment, untilMs: number): Promise<void> {
+  const { clock } = assignment.pool.subscription.access.owner.timing;
+  if (!assignment.isWoken) {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const delayMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
+    const timer = Number.isFinite(untilMs) ? clock.setTimer(delayMs, resolve) : undefined;
+    assignment.wake = resolve;
+    await promise;
+    timer?.cancel();
+  }
+  assignment.isWoken = false;
+}

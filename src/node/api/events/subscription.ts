@@ -1,0 +1,323 @@
+// One subscription. It is a cursor and one page, and reads the next page when its subscriber has
+// taken the last item, so a slow subscriber only falls behind in the journal. The records of a key
+// are in one journal at a time, in order; that is all that splits and merges need.
+
+import { must } from '../../../base/assert.ts';
+import {
+  advance,
+  allHashes,
+  evenSpans,
+  only,
+  overlay,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+  spanAt,
+  update,
+} from '../../../base/hash-spans.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Answer } from '../../../typed/service/answering.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { cursorGone } from '../../../typed/service/consumers.ts';
+import type { Call } from '../../../typed/service/formats.ts';
+import { passGaps } from '../../../typed/service/marks.ts';
+import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
+import { aborted } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-handles.ts';
+import { Alarms } from './alarms.ts';
+import { configure } from './configuring.ts';
+import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
+import { contentOf, placeOf } from './items.ts';
+import { Journals, retryPauseMs } from './journals.ts';
+import type { PlacedRecord } from './sharing.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+
+/** A named consumer acknowledges at least this often, between two items. */
+const turnMsMax = 1_000;
+
+export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
+  readonly access: ServiceAccess;
+  readonly journals: Journals;
+  readonly alarms: Alarms;
+  /** Tells this subscription from others of its consumer. */
+  readonly runner: string;
+  /** Invariant: the items so far are exactly the records up to these positions. */
+  cursor: Cursor;
+  /** 1 for hashes that begin at the oldest record and have not been read, and so can miss none. */
+  readonly unbound: Spans;
+}
+
+export interface ReadPage extends Page {
+  readonly range: MachineRange;
+  readonly index: LogIndex;
+}
+
+/** Its `alarms` must be closed. */
+export function subscriptionOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): Subscription {
+  const journals = new Journals(access, settings.limits);
+  const alarms = new Alarms(journals, settings.limits.timeoutMs);
+  return { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
+}
+
+/** Fixes the positions of all partitions, so that a cursor is refused before the first item. */
+export async function begin(
+  subscription: Subscription,
+  { needsUpgrade }: { readonly needsUpgrade: boolean },
+): Promise<void> {
+  const { journals, cursor, consumer, from, refusals, state } = subscription;
+  if (from === 'oldest' && consumer === undefined)
+    overlay(subscription.unbound, allHashes, cursor.positions, (_old, at) => (at === 0 ? 1 : 0));
+  const unopened: MachineRange[] = [];
+  await journals.forEach(allHashes, async (range) => {
+    const page = await readPage(subscription, range, 'probe');
+    if (page === undefined || (state !== undefined && !hasBegun(cursor, range))) return;
+    adopt(subscription, page);
+    if (page.claims === undefined) unopened.push(range);
+  });
+  await openHold(subscription);
+  if (consumer !== undefined && unopened.length > 0) {
+    const step = { kind: 'open', name: consumer, isHold: false, from, refusals } as const;
+    await journals.forEach(allHashes, (range) =>
+      journals.write(range, { ...step, range, positions: evenSpans(0) }),
+    );
+  }
+  if (needsUpgrade || subscription.whenFull !== undefined) await configure(journals, subscription);
+}
+
+/** Hashes whose state is yet to come are held from now on. */
+async function openHold(subscription: Subscription): Promise<void> {
+  const { journals, hold: name, from, refusals } = subscription;
+  if (name === undefined) return;
+  await journals.forEach(allHashes, (range) => {
+    const positions = requested(subscription, range);
+    return journals.write(range, {
+      kind: 'open',
+      name,
+      isHold: true,
+      range,
+      positions,
+      from,
+      refusals,
+    });
+  });
+}
+
+function hasBegun({ positions }: Cursor, range: SpanRange): boolean {
+  return piecesOf(positions, range).every(({ value }) => value > 0);
+}
+
+function requested({ cursor, unbound }: Subscription, range: SpanRange): Spans {
+  const positions = only(cursor.positions, range);
+  overlay(positions, range, unbound, (at, isUnbound) => (isUnbound ? 0 : at));
+  return positions;
+}
+
+function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolean): PageRequest {
+  const { cursor, from, refusals, consumer, key } = subscription;
+  const positions = consumer === undefined ? requested(subscription, range) : evenSpans(0);
+  const origins = only(cursor.origins, range);
+  return {
+    range,
+    positions,
+    origins,
+    from,
+    refusals,
+    consumer,
+    isProbe,
+    ...(key !== undefined && { key }),
+  };
+}
+
+/** Undefined if the range has changed. @throws CURSOR_GONE */
+export async function readPage(
+  subscription: Subscription,
+  range: MachineRange,
+  kind: 'probe' | 'records',
+  ahead?: Spans,
+): Promise<ReadPage | undefined> {
+  const { journals, consumer, cursor, from, onBegun } = subscription;
+  const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
+  const query = { name: '_page', input };
+  // The present must include every write that was acknowledged before. A caller of the port must
+  // learn at once of a node that is cut off, and turn to another.
+  const isPresent =
+    kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasBegun(cursor, range)));
+  let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
+  const isOdd = (page: Page | Loss): boolean =>
+    typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
+  // This replica may only be behind the one that has given the position.
+  if (read !== undefined && isOdd(read.value))
+    read = await journals.read(range, query, 'linearizable');
+  if (read === undefined) return undefined;
+  const { value: page, index } = read;
+  if (typeof page === 'string') throw cursorGone(page, consumer).toError(false);
+  if (kind === 'records' && isOdd(page)) throw cursorGone('removed', consumer).toError(false);
+  return { ...page, range, index };
+}
+
+export function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
+  overlay(cursor.positions, page.range, page.positions);
+  overlay(cursor.origins, page.range, page.origins);
+}
+
+/** One item for each partition that has no position yet. */
+export async function* stateItems(
+  subscription: Subscription,
+  call: Call,
+): AsyncGenerator<object, void> {
+  const { access, journals } = subscription;
+  const isUntouched = (range: SpanRange): boolean =>
+    piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
+  for (;;) {
+    const range = access.keys.ranges().find((each) => !hasBegun(subscription.cursor, each));
+    if (range === undefined) return;
+    // After a merge, the answer would repeat keys that an earlier part has had.
+    if (!isUntouched(range)) subscription.cursor = emptyCursor();
+    const input = { ...requestOf(subscription, range, true), call };
+    const read = await journals.read<[Page, Answer]>(
+      range,
+      { name: '_state', input },
+      'linearizable',
+    );
+    if (read === undefined) continue;
+    const [page, [version, ...answers]] = read.value;
+    const { partitionId } = range;
+    if (answers.length === 0)
+      throw versionFailure({ command: call.name, partitionId, version }).toError(false);
+    const state = { answer: answers[0], isFirst: isUntouched(allHashes) };
+    adopt(subscription, { ...page, range });
+    yield { state, cursor: formatCursor(subscription.cursor) };
+  }
+}
+
+/** The items of one page of a partition, for a consumer or hold. */
+export async function* turnItems(
+  subscription: Subscription,
+  range: MachineRange,
+): AsyncGenerator<object, void> {
+  const { access, alarms, consumer, hold, cursor, limits } = subscription;
+  const { clock } = access.owner.timing;
+  let page = await readPage(subscription, range, 'records');
+  const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
+  if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
+  else if (page === undefined) alarms.ring(range);
+  if (page === undefined) return;
+  adopt(subscription, page);
+  update(subscription.unbound, range, () => 0);
+  const name = must(consumer ?? hold, 'other subscriptions share their pages');
+  // The turn begins after the claim, or slow writes would leave it time for only one item.
+  const endMs = consumer === undefined ? Infinity : clock.monotonicMs() + turnMsOf(subscription);
+  let [done, isEnding] = [page.positions, true];
+  try {
+    for (const placed of pageRecords(subscription, page)) {
+      if (limits.signal?.aborted) throw aborted(limits.signal, false);
+      yield { ...contentOf(placed.record, placed.id), cursor: placed.cursor };
+      done = only(cursor.positions, range);
+      if (clock.monotonicMs() < endMs) continue;
+      isEnding = false;
+      return alarms.ring(range);
+    }
+    [done, isEnding] = [only(cursor.positions, range), false];
+    if (page.isLast) alarms.ringAfter(range, page.index);
+    else alarms.ring(range);
+  } finally {
+    const isFurther = JSON.stringify(done) !== JSON.stringify(page.positions);
+    if (isClaimed || isFurther)
+      await acknowledge(subscription, { name, range, positions: done, isEnding });
+  }
+}
+
+/** For how long a consumer begins items before it acknowledges them. */
+export function turnMsOf({ leaseMs }: Subscription): number {
+  return Math.min(turnMsMax, leaseMs / 3);
+}
+
+/** For how long the claims of other runners last; 0 or less without any. */
+export function busyMs(
+  { owner }: ServiceAccess,
+  { claims = [], timeMs }: Page,
+  runner: string,
+): number {
+  const others = claims.filter((claim) => claim.runner !== runner);
+  return Math.max(...others.map(({ untilMs }) => untilMs)) - Math.max(timeMs, owner.timeMs());
+}
+
+/** Whether the runner has the only claim. */
+export function holdsClaim({ claims = [], timeMs }: Page, runner: string): boolean {
+  const [claim, other] = claims;
+  return other === undefined && claim?.runner === runner && claim.untilMs > timeMs;
+}
+
+/** The page as it is once this subscription has the claim; undefined if it must wait. */
+async function claimed(
+  subscription: Subscription,
+  name: string,
+  first: ReadPage,
+): Promise<ReadPage | undefined> {
+  const { access, journals, alarms, runner, leaseMs } = subscription;
+  const { range } = first;
+  let page: ReadPage | undefined = first;
+  if (busyMs(access, first, runner) <= 0) {
+    const nothing = { name, range, positions: evenSpans(0) };
+    try {
+      await journals.write(range, { kind: 'claim', name, runner, leaseMs });
+      page = await readPage(subscription, range, 'records');
+    } catch (error) {
+      await acknowledge(subscription, { ...nothing, isEnding: true });
+      throw error;
+    }
+    if (page !== undefined && holdsClaim(page, runner)) return page;
+    const own = page?.claims?.some((claim) => claim.runner === runner);
+    // The range has changed, or a merge has brought the claim of another runner.
+    if (page === undefined || own) await acknowledge(subscription, { ...nothing, isEnding: false });
+  }
+  if (page === undefined) alarms.ring(range);
+  else {
+    alarms.ringIn(range, Math.max(retryPauseMs, busyMs(access, page, runner)));
+    alarms.ringAfter(range, page.index);
+  }
+  return undefined;
+}
+
+interface Progress {
+  readonly name: string;
+  readonly range: SpanRange;
+  readonly positions: Spans;
+  /** The subscription ends. It makes one attempt, and without success its items come again. */
+  readonly isEnding: boolean;
+}
+
+async function acknowledge({ journals, runner }: Subscription, progress: Progress): Promise<void> {
+  const { name, range, positions, isEnding } = progress;
+  const step = { kind: 'acknowledge', name, runner, positions } as const;
+  await (isEnding ? journals.reportOnce(range, step) : journals.report(range, step));
+}
+
+/** Moves the cursor to each record before it gives that one, and then to the end of the page. */
+export function* pageRecords(
+  { access, cursor, key }: Subscription,
+  page: ReadPage,
+): Generator<PlacedRecord, void> {
+  const { positions } = cursor;
+  const { range, records } = page;
+  const pass = (hashes: SpanRange, position: number): void => {
+    advance(positions, hashes, position);
+    passGaps(positions, page.leaps);
+  };
+  for (const [at, record] of records.entries()) {
+    const { position } = record;
+    const { hash, id } = placeOf(access, page, record);
+    const isNew = position > spanAt(positions, hash).value;
+    // Records from both sides of a merge may share a position, but never a hash too.
+    const isShared = records[at + 1]?.position === position;
+    pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
+    if (!isNew || (key !== undefined && record.key !== key)) continue;
+    yield { record, id, cursor: formatCursor(cursor) };
+  }
+  pass(range, page.through);
+}

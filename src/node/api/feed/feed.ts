@@ -1,0 +1,115 @@
+// The change feed: turns pages of a log into what the application sees. A feed is only a position
+// and one page, and asks for the next page when its consumer has taken the last entry.
+
+import { assert } from '../../../base/assert.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import { poll } from '../../peers/index.ts';
+import {
+  aheadEntriesMax,
+  isFarAhead,
+  keysMoved,
+  moveOf,
+  otherHistory,
+  stepIn,
+  storedFrom,
+} from '../../replica/index.ts';
+import type { FeedEntry, FeedOptions, KeyMove, WaitOptions } from '../../shared/index.ts';
+import {
+  aborted,
+  applicationEntries,
+  badArgument,
+  checkedOptions,
+  decodePayload,
+  gapsOf,
+  hasPayload,
+  originalEntry,
+  originalIndex,
+  payloadType,
+  systemTypes,
+} from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';
+
+/** As `FeedMethods.entries`. */
+export async function* feedOf(
+  api: Api,
+  partitionId: PartitionId,
+  given: FeedOptions | undefined,
+): AsyncGenerator<FeedEntry, void> {
+  const options = checkedOptions(given);
+  const { from = 1, signal, onMove } = options;
+  if (!Number.isSafeInteger(from) || from < 1) throw badArgument('from', from);
+  if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
+  const peer = api.replicas.partitions.get(partitionId)?.leadership.found;
+  const gaps = gapsOf(api.cluster.genesis.gaps, partitionId);
+  const firstIndex = gaps.length === 0 ? from : await storedStart(api, partitionId, options);
+  const cursor: Cursor = { partitionId, options, nextIndex: firstIndex, peer };
+  const floorIndex = originalIndex(gaps, firstIndex);
+  for (;;) {
+    for (const stored of await nextPage(api, cursor)) {
+      assert(stored.index === cursor.nextIndex, 'a feed passes every entry of the log once');
+      cursor.nextIndex += 1;
+      const entry = originalEntry(gaps, stored);
+      for (const { index, term, timestamp, type, data } of shownOf(entry, options)) {
+        if (signal?.aborted) throw aborted(signal, false);
+        // One entry of the log may hold a batch that begins before `from`.
+        if (index >= floorIndex) yield { partitionId, index, term, timestamp, type, data };
+      }
+      const step = stepIn(entry);
+      if (step === undefined) continue;
+      await announce(api, moveOf(step, entry.index), options);
+      if (step.kind === 'seal') return;
+    }
+  }
+}
+
+function shownOf(entry: Entry, { steps }: FeedOptions): ReturnType<typeof applicationEntries> {
+  const isStep = steps === true && hasPayload(entry) && payloadType(entry) === systemTypes.service;
+  if (!isStep) return applicationEntries(entry);
+  return [{ index: entry.index, term: entry.term, ...decodePayload(entry) }];
+}
+
+/** Waits as a feed does for the entry that is stored at `index`. @throws as `entries` */
+export async function awaitEntry(
+  api: Api,
+  partitionId: PartitionId,
+  index: LogIndex,
+  options: WaitOptions,
+): Promise<void> {
+  const peer = api.replicas.partitions.get(partitionId)?.leadership.found;
+  const cursor: Cursor = { partitionId, options, nextIndex: index, peer };
+  while ((await nextPage(api, cursor)).length === 0);
+}
+
+/**
+ * Where a feed begins in a log with gaps.
+ * @throws ENTRIES_COMPACTED its position is from another history
+ */
+async function storedStart(
+  api: Api,
+  partitionId: PartitionId,
+  options: FeedOptions,
+): Promise<LogIndex> {
+  const { from = 1 } = options;
+  checkPartition(api, partitionId);
+  const partition = api.replicas.partitions.get(partitionId);
+  const log = { gaps: gapsOf(api.cluster.genesis.gaps, partitionId), raft: partition?.raft };
+  const index = storedFrom(log, from);
+  if (index === undefined) throw otherHistory(partitionId, from);
+  if (!isFarAhead(log, index) || isRetired(api.cluster.map, partitionId)) return index;
+  const cursor = { partitionId, options, nextIndex: index - aheadEntriesMax, peer: undefined };
+  if (await isReached(api, cursor)) return index;
+  throw otherHistory(partitionId, from);
+}
+
+async function announce(api: Api, move: KeyMove, { signal, onMove }: FeedOptions): Promise<void> {
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: signal ?? undefined };
+  // The consumer may open the target's feed at once, so this node must know that partition. The map
+  // spreads from any peer.
+  await poll(api.peers, limits, () => api.cluster.map.version >= move.rangeVersion);
+  if (signal?.aborted) throw aborted(signal, false);
+  if (onMove === undefined) throw keysMoved(move);
+  await onMove(move);
+}

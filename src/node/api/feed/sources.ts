@@ -1,0 +1,222 @@
+// Finds a feed's next page: in this node's log, or else in that of any peer. Committed entries are
+// the same everywhere, so the source may change from one page to the next.
+
+import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isMerged, isRetired } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import { backOff, callPeer, connectedIds, obstaclesOf, peerHas, poll } from '../../peers/index.ts';
+import type { PageAnswer, PageRequest, Partition } from '../../replica/index.ts';
+import {
+  feedLimits,
+  isLagging,
+  lowestHold,
+  noteShown,
+  pageTopic,
+  partitionOf,
+  servePage,
+  storedPage,
+  untilApplied,
+  withLog,
+} from '../../replica/index.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import {
+  checkOpen,
+  formingReason,
+  gapsOf,
+  limitsOf,
+  nowMs,
+  originalIndex,
+} from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+
+export interface Cursor {
+  readonly partitionId: PartitionId;
+  readonly options: WaitOptions;
+  nextIndex: LogIndex;
+  /** The peer to ask first: the one that has served the last page, or the leader. */
+  peer: NodeId | undefined;
+}
+
+/** No node has served the entry; `firstIndexes` are where their logs begin. */
+interface Lack {
+  readonly kind: 'lack';
+  readonly firstIndexes: readonly LogIndex[];
+}
+
+const searchMsMax = 2_147_483_647;
+
+/** Consecutive entries from the cursor on; none if the partition is idle. @throws as `entries` */
+export async function nextPage(api: Api, cursor: Cursor): Promise<readonly Entry[]> {
+  const { replicas } = api;
+  const { partitionId, nextIndex: fromIndex } = cursor;
+  const { signal, deadlineMs } = limitsOf(api, cursor.options, searchMsMax);
+  const { electionMs } = api.settings;
+  const request = pageRequest(api, cursor);
+  const patientUntilMs = nowMs(api) + request.waitMs;
+  for (let attempt = 0; ; attempt++) {
+    checkPartition(api, partitionId);
+    const own = await servePage(replicas, request, { signal, isPatient: true });
+    if (own.kind === 'page') {
+      cursor.peer = undefined;
+      return own.entries;
+    }
+    const answer = await askPeers(api, cursor, request, own.firstIndex);
+    if (answer.kind === 'page') {
+      noteServed(api, partitionId, answer.entries);
+      return answer.entries;
+    }
+    checkPartition(api, partitionId);
+    const isPatient = nowMs(api) < patientUntilMs || isHeldHere(api, request);
+    checkComing(api, request, firstIndexOf(answer, fromIndex, isPatient));
+    const waitMs = Math.min(electionMs, deadlineMs - nowMs(api));
+    if (waitMs <= 0) throw noSource(api, partitionId);
+    const partition = withLog(replicas, partitionId);
+    if (partition === undefined) await backOff(api.peers, { signal, deadlineMs }, attempt);
+    else if (!isServed(partition, fromIndex))
+      await untilApplied(replicas, partition, { waitMs, signal, isPatient: false });
+    else {
+      // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few
+      // are left hanging.
+      const restMs = deadlineMs - nowMs(api);
+      const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
+      const entries = await storedPage(replicas, partition, fromIndex, limits);
+      if (entries !== undefined) return entries;
+    }
+  }
+}
+
+function pageRequest({ settings }: Api, { partitionId, nextIndex }: Cursor): PageRequest {
+  const waitMs = feedLimits.waitElections * settings.electionMs;
+  return { partitionId, fromIndex: nextIndex, waitMs };
+}
+
+/** The consumer may react to an entry with a local read, which must not show an older state. */
+function noteServed(api: Api, partitionId: PartitionId, entries: readonly Entry[]): void {
+  const partition = api.replicas.partitions.get(partitionId);
+  if (partition !== undefined && isLagging(partition))
+    noteShown(api.replicas, partition, entries.at(-1)?.index ?? 0);
+}
+
+/**
+ * Whether the partition has reached the cursor. A node without a log of it asks its peers.
+ * @throws as `entries`
+ */
+export async function isReached(api: Api, cursor: Cursor): Promise<boolean> {
+  const { partitionId, nextIndex: fromIndex } = cursor;
+  const limits = limitsOf(api, cursor.options, searchMsMax);
+  const request = pageRequest(api, cursor);
+  const found = await poll(api.peers, limits, async () => {
+    checkPartition(api, partitionId);
+    const lastIndex = withLog(api.replicas, partitionId)?.raft.log.lastIndex ?? 0;
+    if (lastIndex > 0) return { isReached: lastIndex >= fromIndex };
+    const answer = await askPeers(api, cursor, request);
+    if (answer.kind === 'page') return { isReached: answer.entries.length > 0 };
+    return answer.firstIndexes.some((index) => index > fromIndex) && { isReached: true };
+  });
+  if (found === undefined) throw noSource(api, partitionId);
+  return found.isReached;
+}
+
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION, and what has stopped this node's replica */
+export function checkPartition(api: Api, partitionId: PartitionId): void {
+  checkOpen(api);
+  if (isMerged(api.cluster.map, partitionId)) return;
+  const { stopped } = partitionOf(api.replicas, partitionId);
+  if (stopped !== undefined) throw withoutEffect(stopped);
+}
+
+/** The first page that a peer serves, or else where the logs of all nodes begin. */
+async function askPeers(
+  api: Api,
+  cursor: Cursor,
+  waiting: PageRequest,
+  ownFirstIndex?: LogIndex,
+): Promise<Extract<PageAnswer, { kind: 'page' }> | Lack> {
+  const peers = connectedIds(api.peers).filter((peer) => peerHas(api.peers, peer, 'feeds'));
+  const firstIndexes = [ownFirstIndex];
+  while (peers.length > 0) {
+    const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
+    const [peer = ''] = peers.splice(known >= 0 ? known : api.random.below(peers.length), 1);
+    // An untried peer must answer at once, so that a dead one is soon told from an idle one.
+    const request = known >= 0 ? waiting : { ...waiting, waitMs: 0 };
+    const timeoutMs = request.waitMs + waiting.waitMs / 2;
+    const limits = limitsOf(api, { ...cursor.options, timeoutMs });
+    cursor.peer = undefined;
+    try {
+      const answer = await callPeer(api.peers, peer, { topic: pageTopic, request, limits });
+      if (answer.kind === 'page') {
+        cursor.peer = peer;
+        return answer;
+      }
+      firstIndexes.push(answer.firstIndex);
+    } catch (error) {
+      if (!isKommanderError(error, 'PEER_UNAVAILABLE')) throw error;
+    }
+  }
+  return { kind: 'lack', firstIndexes: firstIndexes.filter((index) => index !== undefined) };
+}
+
+/**
+ * Where the longest log begins. A replica that is behind `fromIndex` may catch up when it has a
+ * leader again, but a replica that has missed its removal never does. So once patience has ended,
+ * only the logs that have compacted the entry count.
+ */
+function firstIndexOf(
+  { firstIndexes }: Lack,
+  fromIndex: LogIndex,
+  isPatient: boolean,
+): LogIndex | undefined {
+  const later = firstIndexes.filter((index) => index > fromIndex);
+  const counted = isPatient || later.length === 0 ? firstIndexes : later;
+  return counted.length === 0 ? undefined : Math.min(...counted);
+}
+
+/** Whether this node's log has the entry, and a hold keeps it for a consumer. */
+function isHeldHere(api: Api, { partitionId, fromIndex }: PageRequest): boolean {
+  const partition = withLog(api.replicas, partitionId);
+  if (partition === undefined || fromIndex > partition.raft.log.lastIndex) return false;
+  return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
+}
+
+/**
+ * Throws if waiting will not help.
+ * @param storedFirst where the longest log that was found begins
+ */
+function checkComing(api: Api, request: PageRequest, storedFirst: LogIndex | undefined): void {
+  const { partitionId } = request;
+  const gaps = gapsOf(api.cluster.genesis.gaps, partitionId);
+  const fromIndex = originalIndex(gaps, request.fromIndex - 1) + 1;
+  if (storedFirst !== undefined && request.fromIndex < storedFirst) {
+    const firstIndex = originalIndex(gaps, storedFirst - 1) + 1;
+    throw new KommanderError(
+      `entry ${fromIndex} of partition ${partitionId} is compacted, and the log begins at ${firstIndex}; read the state, then continue from there`,
+      { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex, firstIndex } },
+    );
+  }
+  if (isRetired(api.cluster.map, partitionId)) {
+    throw new KommanderError(
+      `partition ${partitionId} was merged into another, and its entry ${fromIndex} is not kept; partitionOf tells where its keys are now`,
+      { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
+    );
+  }
+  const peer = storedFirst === undefined ? obstaclesOf(api.peers, 'feeds')[0]?.nodeId : undefined;
+  if (peer === undefined) return;
+  throw new KommanderError(
+    `no node of this release has partition ${partitionId}, and "${peer}" runs an earlier one; upgrade it`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
+}
+
+function isServed({ raft, applying }: Partition, index: LogIndex): boolean {
+  return raft.log.compactedIndex < index && index <= applying.lastApplied;
+}
+
+function noSource(api: Api, partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    formingReason(api) ??
+      `this node reaches no replica of partition ${partitionId} that has a leader; continue later, or on another node`,
+    { code: 'NO_LEADER', details: { partitionId } },
+  );
+}

@@ -1,0 +1,58 @@
+// Gives the rows of the table their present values. This work is done when somebody asks, never on
+// the path of a write.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Finding, Histogram, Metric, MetricPoint } from '../../shared/index.ts';
+import { bucketBoundsMs } from '../../shared/index.ts';
+import { ownReport } from '../diagnosis/methods.ts';
+import type { Api } from '../state/context.ts';
+import { replicaTotals } from './replica-totals.ts';
+import { findingsRow, type HistogramRow, metricTable, type ValueRow } from './table.ts';
+
+export const bucketBoundsSeconds: readonly number[] = bucketBoundsMs.map((ms) => ms / 1_000);
+
+export function metricsOf(api: Api): Metric[] {
+  const report = ownReport(api);
+  const facts = { api, report, findings: report.findings, totals: replicaTotals(api) };
+  return metricTable.map((row) =>
+    row.kind === 'histogram' ? histogramOf(api, row) : measured(report.nodeId, row, facts),
+  );
+}
+
+/**
+ * The metric `kommander.findings`, for a server that has findings of its own before its node has
+ * opened.
+ */
+export function findingsMetric(nodeId: NodeId, findings: readonly Finding[]): Metric {
+  return measured(nodeId, findingsRow, { findings });
+}
+
+function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Metric {
+  const { labels = [], measure, ...described } = row;
+  const result = measure(facts);
+  const series = typeof result === 'object' ? result : [[result] as const];
+  const points = series.flatMap(([value, ...labelValues]) => {
+    const own = Object.fromEntries(labels.map((label, at) => [label, labelValues[at] ?? '']));
+    return value === undefined ? [] : [{ attributes: { 'node.id': nodeId, ...own }, value }];
+  });
+  return { ...described, points };
+}
+
+function histogramOf({ meters, settings }: Api, row: HistogramRow): Metric {
+  const { duration, labels: _, ...described } = row;
+  const pointOf = ({ counts, sumMs }: Histogram, labels?: object): MetricPoint => {
+    let count = 0;
+    const buckets = counts.map((own, at) => {
+      count += own;
+      return { bound: bucketBoundsSeconds[at] ?? Number.POSITIVE_INFINITY, count };
+    });
+    return { attributes: { 'node.id': settings.nodeId, ...labels }, value: sumMs / 1_000, buckets };
+  };
+  const points =
+    duration === 'call'
+      ? (meters.services ?? []).map(({ machine, name, duration: own }) =>
+          pointOf(own, { machine, name }),
+        )
+      : [pointOf(meters.durations[duration])];
+  return { ...described, points };
+}

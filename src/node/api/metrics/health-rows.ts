@@ -1,0 +1,85 @@
+// The metrics whose values machines report of themselves (`typed/health.ts`). They cover the
+// replicas on this node, as of the last look.
+
+import { serviceReports } from '../diagnosis/service-report.ts';
+import type { Api } from '../state/context.ts';
+
+interface Described {
+  readonly unit: 's' | `{${string}}`;
+  readonly description: string;
+  readonly labels: readonly string[];
+}
+
+interface HealthRow extends Described {
+  readonly name: string;
+  readonly kind: 'gauge';
+  readonly measure: (facts: { readonly api: Api }) => [number, ...string[]][];
+}
+
+export const healthRows: readonly HealthRow[] = [
+  rowOf('queue.jobs', sum, {
+    unit: '{job}',
+    description:
+      'Jobs that are ready, taken, delayed or failed. Beyond 100 queues, the others share the empty name.',
+    labels: ['queue', 'state'],
+  }),
+  rowOf('queue.delay', Math.max, {
+    unit: 's',
+    description: 'How long the first ready job has waited.',
+    labels: ['queue'],
+  }),
+  rowOf('queue.paused', sum, {
+    unit: '{queue}',
+    description: 'Queues that are paused.',
+    labels: ['queue'],
+  }),
+  rowOf('queue.fullness', Math.max, {
+    unit: '{share}',
+    description: 'The share of the room for jobs that is in use.',
+    labels: [],
+  }),
+  rowOf('schedules', sum, {
+    unit: '{schedule}',
+    description: 'Schedules that are waiting, running, failed or overdue.',
+    labels: ['state'],
+  }),
+  rowOf('schedule.delay', Math.max, {
+    unit: 's',
+    description: 'The longest time for which a run has been due.',
+    labels: [],
+  }),
+  rowOf('lock.leases', sum, {
+    unit: '{lease}',
+    description: 'Callers that are holding a lock, or waiting for one.',
+    labels: ['state'],
+  }),
+];
+
+/** @param join makes one value of those of a machine's partitions */
+function rowOf(
+  metric: string,
+  join: (one: number, other: number) => number,
+  described: Described,
+): HealthRow {
+  return {
+    ...described,
+    name: `kommander.${metric}`,
+    kind: 'gauge',
+    labels: ['machine', ...described.labels],
+    measure({ api }) {
+      const series = new Map<string, [number, ...string[]]>();
+      for (const { machine, health } of serviceReports(api))
+        for (const [name, value, ...given] of health?.gauges ?? []) {
+          if (name !== metric) continue;
+          const labels = [machine, ...given.map((label) => label.toWellFormed())];
+          const key = JSON.stringify(labels);
+          series.set(key, [join(series.get(key)?.[0] ?? 0, value), ...labels]);
+        }
+      return [...series.values()];
+    },
+  };
+}
+
+function sum(one: number, other: number): number {
+  return one + other;
+}

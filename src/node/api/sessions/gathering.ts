@@ -1,0 +1,118 @@
+// Decides which writes share a session: those with `retry` that follow each other within one turn,
+// for one partition. They are sent when the turn begins, so they wait no longer than they would in
+// the partition's queue. `groups.ts` takes them from there.
+
+import { must } from '../../../base/assert.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isAvailable } from '../../peers/index.ts';
+import type { Write } from '../../replica/index.ts';
+import {
+  answerWritesMax,
+  isLeading,
+  partitionOf,
+  routedVersion,
+  scheduleTurn,
+} from '../../replica/index.ts';
+import type { Probe, RoutedCommit } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { type Destination, type Gathering, SessionWrite } from '../state/sessions.ts';
+import { writeTogether } from './groups.ts';
+import { writeAlone } from './sessions.ts';
+
+/** The most that a group has. A replica applies none of its commands before it has all. */
+export const groupLimits = { commandsMax: 256, bytesMax: 65_536 } as const;
+
+/** Makes a write that takes effect once. @throws as `replicate` */
+export function writeOnce(
+  api: Api,
+  write: Write,
+  to: Destination,
+  probe: Probe,
+): Promise<RoutedCommit> {
+  const call = new SessionWrite(write, to, routedVersion(api.replicas, to.partitionId), probe);
+  const { partitionId } = to;
+  const isSharing = mayShare(api, call);
+  const open = api.sessions.gatherings.get(partitionId);
+  if (isSharing && open !== undefined && tryAdd(api, open, call)) return call.promise;
+  sendGathered(api, partitionId);
+  const [commandCount, bytes] = [write.payloads.length, bytesOf(write)];
+  if (isSharing && hasRoom(api, partitionId, commandCount, bytes)) {
+    api.sessions.gatherings.set(partitionId, { calls: [call], commandCount, bytes });
+    scheduleTurn(api.replicas);
+  } else writeAlone(api, call);
+  return call.promise;
+}
+
+/** Sends what is gathered for a partition. Any other write calls this first, to keep the order. */
+export function sendGathered(api: Api, partitionId: PartitionId): void {
+  const { gatherings } = api.sessions;
+  const calls = gatherings.size === 0 ? undefined : gatherings.get(partitionId)?.calls;
+  if (calls === undefined) return;
+  gatherings.delete(partitionId);
+  if (calls.length > 1 && isAvailable(api.peers, 'groups')) writeTogether(api, calls);
+  else for (const call of calls) writeAlone(api, call);
+}
+
+/** Called when a turn begins, and before the node closes. */
+export function sendAllGathered(api: Api): void {
+  const { gatherings } = api.sessions;
+  if (gatherings.size > 0) for (const id of gatherings.keys()) sendGathered(api, id);
+}
+
+/** Called at every tick. */
+export function expireGrouped(api: Api): void {
+  for (const group of api.sessions.groups) group.expire(nowMs(api));
+}
+
+/** A write that is sure to be refused goes alone, so that it fails at once. */
+function mayShare({ replicas }: Api, { write, partitionId }: SessionWrite): boolean {
+  const { idempotencyKey, ticketMs } = must(write.once, 'the write is one of a session');
+  if (idempotencyKey !== undefined || ticketMs !== undefined || write.signal?.aborted) return false;
+  return write.mayForward || isLeading(replicas, partitionOf(replicas, partitionId));
+}
+
+function tryAdd(api: Api, gathering: Gathering, call: SessionWrite): boolean {
+  const first = gathering.calls[0];
+  const { write } = call;
+  const isAlike =
+    call.rangeVersion === first.rangeVersion &&
+    (call.hash === undefined) === (first.hash === undefined) &&
+    write.mayForward === first.write.mayForward;
+  const commandCount = gathering.commandCount + write.payloads.length;
+  const bytes = gathering.bytes + bytesOf(write);
+  if (!isAlike || !hasRoom(api, call.partitionId, commandCount, bytes)) return false;
+  gathering.calls.push(call);
+  gathering.commandCount = commandCount;
+  gathering.bytes = bytes;
+  return true;
+}
+
+/**
+ * A queue takes or refuses a group as a whole. So a group must fit into what is left of this node's
+ * queue, and takes at most a quarter of the leader's.
+ */
+function hasRoom(
+  { settings, replicas, sessions }: Api,
+  partitionId: PartitionId,
+  commandCount: number,
+  bytes: number,
+): boolean {
+  const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = settings;
+  const partition = replicas.partitions.get(partitionId);
+  if (partition !== undefined && commandCount > answerWritesMax(replicas, partition)) return false;
+  const queued = partition?.proposals;
+  const entries = Math.max(queued?.entries ?? 0, sessions.groupedCount) + commandCount;
+  return (
+    commandCount <= Math.min(groupLimits.commandsMax, queuedEntriesMax / 4) &&
+    bytes <= Math.min(groupLimits.bytesMax, queuedBytesMax / 4, appendBytesMax) &&
+    entries <= queuedEntriesMax &&
+    (queued?.bytes ?? 0) + bytes <= queuedBytesMax
+  );
+}
+
+function bytesOf({ payloads }: Write): number {
+  let bytes = 0;
+  for (const { byteLength } of payloads) bytes += byteLength;
+  return bytes;
+}

@@ -1,0 +1,212 @@
+// Makes the writes of several callers as one write of one session: one request, one receipt and one
+// series of attempts. Each caller keeps its own time limit, signal, index and result. Once it is
+// certain that a group has had no effect and never will, its writes may go on alone.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
+import type { ProposalInput } from '../../../ports/state-machine.ts';
+import type { EntryPlace, Outcome, Receipt } from '../../replica/index.ts';
+import { resultsThere, sessionExpired, timedOut } from '../../replica/index.ts';
+import type { RoutedCommit, WriteId, WriteRequest, WriteTrace } from '../../shared/index.ts';
+import { aborted, unpackResults } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { OwnSession, SentGroup, SessionWrite } from '../state/sessions.ts';
+import { Submission } from './retrying.ts';
+import { addCommands, firstStamp, giveBack, takeSession, writeAlone } from './sessions.ts';
+
+/** Answers each of the calls, which are alike in partition, range and way of routing. */
+export function writeTogether(api: Api, given: readonly [SessionWrite, ...SessionWrite[]]): void {
+  for (const call of given) {
+    const { signal } = call.write;
+    if (signal?.aborted === true) call.fail(aborted(signal, false));
+  }
+  const calls = given.filter(isWaiting);
+  if (calls.length > 0) void new Group(api, given[0], calls).run();
+}
+
+class Group implements SentGroup {
+  readonly #api: Api;
+  /** Its destination stands for that of all calls. */
+  readonly #first: SessionWrite;
+  readonly #session: OwnSession;
+  readonly #id: WriteId;
+  readonly #submission: Submission;
+  /** The calls whose commands are in the request. Some may have stopped waiting. */
+  #calls: readonly SessionWrite[];
+  /** The earliest and the latest deadline of the calls. */
+  #nextDeadlineMs = Infinity;
+  readonly #lastDeadlineMs: number = 0;
+  readonly #signals = new Set<AbortSignal>();
+  /** Ends the attempts when nobody waits. Without a signal, somebody does until the deadline. */
+  readonly #ending: AbortController | undefined;
+
+  constructor(api: Api, first: SessionWrite, calls: readonly SessionWrite[]) {
+    this.#api = api;
+    this.#first = first;
+    this.#calls = calls;
+    for (const { write } of calls) {
+      this.#nextDeadlineMs = Math.min(this.#nextDeadlineMs, write.deadlineMs);
+      this.#lastDeadlineMs = Math.max(this.#lastDeadlineMs, write.deadlineMs);
+      if (write.signal !== undefined) this.#signals.add(write.signal);
+    }
+    this.#ending = this.#signals.size > 0 ? new AbortController() : undefined;
+    this.#session = takeSession(api, first);
+    this.#id = { ...this.#session, stamp: firstStamp(api, first), fingerprint: 0 };
+    this.#submission = new Submission(api, this.#request(), {
+      to: first,
+      rangeVersion: first.rangeVersion,
+      mayForward: first.write.mayForward,
+      isPinned: true,
+      limits: {
+        deadlineMs: this.#lastDeadlineMs,
+        signal: this.#ending?.signal,
+        trace: traceOfAll(calls),
+      },
+    });
+  }
+
+  /** Never rejects. */
+  async run(): Promise<void> {
+    const { sessions } = this.#api;
+    const callCount = this.#calls.length;
+    sessions.groups.add(this);
+    sessions.groupedCount += callCount;
+    for (const signal of this.#signals) signal.addEventListener('abort', this);
+    let failure: unknown;
+    try {
+      const outcome = await this.#submission.send();
+      const { receipt } = outcome;
+      if (receipt?.id?.sequence !== this.#id.sequence) this.#checkNoEffect(outcome);
+      else if (outcome.ownResults !== undefined || receipt.results !== undefined)
+        this.#answerAll(outcome, receipt);
+      else this.#answerAll(outcome, await this.#withResults(receipt));
+    } catch (error) {
+      failure = error;
+      // The leader's limit is lower than this node's, and may concern only one of the writes.
+      const isOfOne = isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
+      if (!isOfOne) for (const call of this.#calls) call.fail(error);
+    }
+    for (const signal of this.#signals) signal.removeEventListener('abort', this);
+    sessions.groups.delete(this);
+    sessions.groupedCount -= callCount;
+    giveBack(this.#api, this.#first, this.#session, failure);
+    for (const call of this.#calls) if (isWaiting(call)) writeAlone(this.#api, call);
+  }
+
+  expire(nowMs: number): void {
+    // At the last deadline, the attempts end with an error that says more.
+    if (nowMs < this.#nextDeadlineMs || nowMs >= this.#lastDeadlineMs) return;
+    const submission = this.#submission;
+    const isUnsent = submission.isUnsent();
+    const error = isUnsent ? submission.whyUnsent() : timedOut(submission.partition);
+    this.#nextDeadlineMs = Infinity;
+    for (const call of this.#calls) {
+      const { deadlineMs } = call.write;
+      if (deadlineMs <= nowMs) call.fail(error);
+      else this.#nextDeadlineMs = Math.min(this.#nextDeadlineMs, deadlineMs);
+    }
+    this.#goOn(isUnsent);
+  }
+
+  /** Listens to the signals of the calls. */
+  handleEvent(): void {
+    const isUnsent = this.#submission.isUnsent();
+    for (const call of this.#calls) {
+      const { signal } = call.write;
+      if (isWaiting(call) && signal?.aborted === true) call.fail(aborted(signal, !isUnsent));
+    }
+    this.#goOn(isUnsent);
+  }
+
+  /** @param isUnsent the callers that have left were told that their writes have no effect */
+  #goOn(isUnsent: boolean): void {
+    const waiting = this.#calls.filter(isWaiting);
+    if (waiting.length === 0) this.#ending?.abort();
+    else if (isUnsent && waiting.length < this.#calls.length) {
+      this.#calls = waiting;
+      this.#submission.amend(this.#request());
+    }
+  }
+
+  #request(): WriteRequest {
+    const commands: ProposalInput[] = [];
+    for (const { write } of this.#calls) addCommands(commands, write);
+    return { kind: 'write', id: this.#id, isBatch: false, commands };
+  }
+
+  /** For an outcome without a receipt. @throws SESSION_EXPIRED if there may have been one */
+  #checkNoEffect({ forgottenStamp }: Outcome): void {
+    const { wasUncertain, hasMoved, partition } = this.#submission;
+    if (wasUncertain && !(hasMoved && forgottenStamp < this.#id.stamp))
+      throw sessionExpired(partition.id, 'the call took too long for sessionMs');
+  }
+
+  /** Asks the leader for the results of each call, which may not fit into one frame together. */
+  async #withResults(receipt: Receipt): Promise<Receipt> {
+    const { partition } = this.#submission;
+    const limits = { deadlineMs: this.#lastDeadlineMs, signal: this.#ending?.signal };
+    const count = this.#calls.reduce((sum, { write }) => sum + write.payloads.length, 0);
+    const wanted = { id: this.#id, count, limits };
+    return { ...receipt, results: await resultsThere(this.#api.replicas, partition, wanted) };
+  }
+
+  #answerAll({ ownResults, isRecalled }: Outcome, { place, results: packed }: Receipt): void {
+    const { machine } = this.#submission.partition;
+    // The last command has the index of the entry.
+    let laterCount = 0;
+    for (const { write } of this.#calls) laterCount += write.payloads.length;
+    let end = 0;
+    for (const call of this.#calls) {
+      const { payloads, isBatch } = call.write;
+      const start = end;
+      end += payloads.length;
+      laterCount -= payloads.length;
+      const commit: Unfinished<RoutedCommit> = new GroupedCommit(place, laterCount, isRecalled);
+      try {
+        if (ownResults === undefined) {
+          const results = unpackResults(machine, packed?.slice(start, end), commit);
+          commit.result = isBatch ? results : results[0];
+        } else commit.result = isBatch ? ownResults.slice(start, end) : ownResults[start];
+        call.succeed(commit);
+      } catch (error) {
+        call.fail(error);
+      }
+    }
+  }
+}
+
+function isWaiting({ isAnswered }: SessionWrite): boolean {
+  return !isAnswered;
+}
+
+const GroupedCommit = plainConstructor(function (
+  this: Unfinished<RoutedCommit>,
+  { partitionId, index, term, timestamp }: EntryPlace,
+  laterCount: number,
+  repeated: boolean,
+) {
+  this.partitionId = partitionId;
+  this.index = index - laterCount;
+  this.term = term;
+  this.timestamp = timestamp - laterCount;
+  this.result = undefined;
+  this.repeated = repeated;
+});
+
+/** Tells the steps of a group to the spans of those calls that still wait. */
+function traceOfAll(calls: readonly SessionWrite[]): WriteTrace | undefined {
+  const traced = calls.filter(({ write }) => write.trace !== undefined);
+  if (traced.length === 0) return undefined;
+  const tell = (step: (trace: WriteTrace) => void): void => {
+    for (const { write, isAnswered } of traced) if (write.trace && !isAnswered) step(write.trace);
+  };
+  return {
+    routed: (partitionId) => tell((trace) => trace.routed(partitionId)),
+    forwarded: (peer) => tell((trace) => trace.forwarded(peer)),
+    appended: (index, term) => tell((trace) => trace.appended(index, term)),
+    attemptFailed: (error) => tell((trace) => trace.attemptFailed(error)),
+    // Each call ends its own span.
+    succeed() {},
+    fail() {},
+  };
+}

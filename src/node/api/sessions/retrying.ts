@@ -1,0 +1,232 @@
+// Brings a request of the ledger to the leader, and repeats it until its outcome is known or its
+// time is over. The leader gives at most one of the attempts an effect.
+
+import { assert, must } from '../../../base/assert.ts';
+import type { KommanderError } from '../../../base/errors.ts';
+import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import { changeAt } from '../../../cluster/partition-map.ts';
+import type { RetryPolicy } from '../../peers/index.ts';
+import { checkUpgraded, mayBecomeAvailable, peerHas, retry } from '../../peers/index.ts';
+import type { LedgerAttempt, Outcome, Partition, Receipt } from '../../replica/index.ts';
+import {
+  amendQueued,
+  askHere,
+  askThere,
+  isInUse,
+  isQueued,
+  isWrittenHere,
+  keyPrefix,
+  mayWriteThere,
+  neverTaken,
+  partitionMoved,
+  partitionOf,
+  routedVersion,
+  unledWrite,
+} from '../../replica/index.ts';
+import type { LedgerRequest, RoutedCommit, WaitLimits } from '../../shared/index.ts';
+import { ledgerPayload, nowMs, recallOnlyStamp, unpackResults } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Destination } from '../state/sessions.ts';
+
+interface Routing {
+  readonly to: Destination;
+  /** The version of the partition's range when the call began. */
+  readonly rangeVersion: number;
+  readonly mayForward: boolean;
+  readonly limits: WaitLimits;
+  /** The write may have keys with other hashes too, so it takes effect only in that version. */
+  readonly isPinned?: boolean;
+}
+
+/**
+ * The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not
+ * flooded.
+ */
+const firstAttemptElectionTimeouts = 2;
+
+/**
+ * For how long DISK_FULL is repeated: a leader with a full disk offers its leadership to one voter
+ * after the other.
+ */
+const handOverElectionTimeouts = 5;
+
+/**
+ * Errors that tell the caller to slow down. They are passed on at once, unless the request may have
+ * taken effect.
+ */
+const overloads: ReadonlySet<string> = new Set([
+  'QUEUE_FULL',
+  'DISK_FULL',
+  'TOO_MANY_SESSIONS',
+  'TOO_MANY_TICKETS',
+]);
+
+const noOutcome: Outcome = { receipt: undefined, isRecalled: false, forgottenStamp: 0 };
+
+/** The attempts of one request, and the policy by which they are repeated. */
+export class Submission implements RetryPolicy {
+  readonly isIdempotent = true;
+  /** An attempt that has failed may have taken effect. */
+  wasUncertain = false;
+  /** The range of a pinned write has changed, so that no attempt can take effect any more. */
+  hasMoved = false;
+  readonly #api: Api;
+  #request: LedgerRequest;
+  #payload: LedgerAttempt['payload'];
+  /** The error of the last attempt, until the next one begins. */
+  #failure: KommanderError | undefined;
+  readonly #routing: Routing;
+  #partition: Partition | undefined;
+  #attemptMs: number;
+  #attemptDeadlineMs = Infinity;
+  /** Until when DISK_FULL is repeated; undefined before the first one. */
+  #handOverEndMs: number | undefined;
+
+  constructor(api: Api, request: LedgerRequest, routing: Routing) {
+    this.#api = api;
+    this.#request = request;
+    this.#payload = ledgerPayload(request);
+    this.#routing = routing;
+    this.#attemptMs = firstAttemptElectionTimeouts * api.settings.electionMs;
+  }
+
+  /** The partition to which the last attempt went. */
+  get partition(): Partition {
+    return must(this.#partition, 'an attempt was made');
+  }
+
+  /** @throws as `retry` */
+  send(): Promise<Outcome> {
+    return retry(this.#api.peers, this.#routing.limits, this, Submission.#attempt);
+  }
+
+  /** Whether no attempt can have had an effect, and none is on its way to a log. */
+  isUnsent(): boolean {
+    if (this.wasUncertain) return false;
+    if (this.#failure !== undefined) return true;
+    return this.#partition !== undefined && isQueued(this.#partition, this.#request);
+  }
+
+  /** The error for a caller whose time is over while `isUnsent`. */
+  whyUnsent(): KommanderError {
+    return this.#failure ?? neverTaken(this.#api.replicas, this.partition);
+  }
+
+  /** Replaces the request, which keeps its place in the queue. Only while `isUnsent`. */
+  amend(request: LedgerRequest): void {
+    const payload = ledgerPayload(request);
+    if (this.#failure === undefined) amendQueued(this.partition, this.#request, request, payload);
+    this.#request = request;
+    this.#payload = payload;
+  }
+
+  static #attempt(this: void, submission: Submission): Promise<Outcome> {
+    const api = submission.#api;
+    const { replicas } = api;
+    const { to, rangeVersion, mayForward, limits } = submission.#routing;
+    const deadlineMs = Math.min(limits.deadlineMs, nowMs(api) + submission.#attemptMs);
+    submission.#attemptDeadlineMs = deadlineMs;
+    submission.#failure = undefined;
+    const partition = readyPartition(api, to);
+    submission.#partition = partition;
+    if (hasOutlivedRange(api, submission.#routing, partition)) {
+      if (!mayHaveReceipt(submission.#request, submission.wasUncertain))
+        return Promise.resolve(noOutcome);
+      submission.#onlyInquire();
+    }
+    const request = submission.#request;
+    limits.trace?.routed(partition.id);
+    if (request.kind !== 'decide') checkUnderstood(api, partition);
+    const ask = !mayForward || isWrittenHere(replicas, partition) ? askHere : askThere;
+    const mayMove = mayForward && mayWriteThere(partition);
+    return ask(replicas, partition, {
+      request,
+      payload: submission.#payload,
+      rangeVersion: to.hash === undefined ? rangeVersion : routedVersion(replicas, partition.id),
+      mayForward,
+      limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
+    });
+  }
+
+  /**
+   * Every heir of the range has its receipts, so the owner of any of the hashes knows the outcome.
+   */
+  #onlyInquire(): void {
+    const request = this.#request;
+    assert('id' in request, 'only a write is pinned');
+    this.hasMoved = true;
+    this.#request = { ...request, id: { ...request.id, stamp: recallOnlyStamp } };
+    this.#payload = ledgerPayload(this.#request);
+  }
+
+  mayRetry(error: KommanderError, wasUncertain: boolean): boolean {
+    const { code, retryable } = error;
+    const { to, mayForward } = this.#routing;
+    this.#failure = error;
+    this.wasUncertain = wasUncertain;
+    if (nowMs(this.#api) >= this.#attemptDeadlineMs) this.#attemptMs *= 2;
+    const isHandingOver = code === 'DISK_FULL' && this.#awaitsHandOver();
+    if (overloads.has(code) && !isHandingOver && !wasUncertain) return false;
+    if (code === 'PARTITION_MOVED') return to.hash !== undefined;
+    if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
+    if (code === 'UPGRADE_NEEDED') return mayBecomeAvailable(this.#api.peers, 'sessions');
+    return retryable;
+  }
+
+  #awaitsHandOver(): boolean {
+    const { peers, settings } = this.#api;
+    if (!this.#routing.mayForward || peers.replicaIds.size <= 1) return false;
+    this.#handOverEndMs ??= nowMs(peers) + handOverElectionTimeouts * settings.electionMs;
+    return nowMs(peers) < this.#handOverEndMs;
+  }
+}
+
+/**
+ * The versions of a hash only grow, whichever partition owns it, unless a split is given up.
+ * @throws PARTITION_MOVED this node's map is older than the caller's
+ */
+function hasOutlivedRange({ replicas }: Api, routing: Routing, { id }: Partition): boolean {
+  const { to, rangeVersion, isPinned } = routing;
+  if (isPinned !== true || to.hash === undefined) return false;
+  const present = routedVersion(replicas, id);
+  const { map } = replicas.cluster;
+  const isKnown = map.version >= rangeVersion && changeAt(map, rangeVersion) === undefined;
+  if (present < rangeVersion && !isKnown) throw partitionMoved(id);
+  return present !== rangeVersion;
+}
+
+/** A write with an idempotency key may have taken effect through another call. */
+function mayHaveReceipt(request: LedgerRequest, wasUncertain: boolean): boolean {
+  return wasUncertain || ('id' in request && request.id.session.startsWith(keyPrefix));
+}
+
+/** @throws UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
+function readyPartition(api: Api, { partitionId, hash }: Destination): Partition {
+  const { ranges, entries, mergedIds } = api.cluster.map;
+  const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
+  if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
+  const partition = partitionOf(api.replicas, id);
+  if (api.node.state === 'forming') throw unledWrite(api.replicas, partition);
+  return partition;
+}
+
+/**
+ * A leader of this release checks for itself that all nodes know sessions. A leader of an earlier
+ * release could not say what is wrong.
+ * @throws UPGRADE_NEEDED
+ */
+function checkUnderstood(api: Api, { ledger, leadership: { found } }: Partition): void {
+  if (!isInUse(ledger) && (found === undefined || !peerHas(api.peers, found, 'sessions')))
+    checkUpgraded(api.peers, 'sessions');
+}
+
+/** What the caller gets for a receipt. @throws RESULT_UNAVAILABLE */
+export function commitOf(partition: Partition, outcome: Outcome, receipt: Receipt): RoutedCommit {
+  const { place, ticket, isBatch } = receipt;
+  const { partitionId, index, term, timestamp } = place;
+  const repeated = outcome.isRecalled;
+  if (ticket !== undefined && receipt.decision === undefined)
+    return { partitionId, index, term, timestamp, result: undefined, repeated, ticket };
+  const results = outcome.ownResults ?? unpackResults(partition.machine, receipt.results, place);
+  return { partitionId, index, term, timestamp, result: isBatch ? results : results[0], repeated };
+}

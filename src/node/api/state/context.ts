@@ -1,0 +1,54 @@
+// What the methods of the public node work with.
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Control } from '../../control/index.ts';
+import type { Peers } from '../../peers/index.ts';
+import type { Replicas } from '../../replica/index.ts';
+import type { Shared } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import { type Backups, newBackups } from './backup.ts';
+import { type History, newHistory } from './diagnosis.ts';
+import { newOwnSessions, type OwnSessions } from './sessions.ts';
+
+/**
+ * The attempts to rebuild one damaged replica. Times are on the monotonic clock.
+ * @owner api/comparison
+ */
+export interface Healing {
+  count: number;
+  /** The states that were replaced because they were in doubt. */
+  replacedCount: number;
+  dueMs: number;
+  /** When the replica was last seen damaged. */
+  seenMs: number;
+  /** Why the last attempt has failed, if it has. */
+  failure: string | undefined;
+}
+
+export interface Api extends Shared {
+  readonly peers: Peers;
+  readonly replicas: Replicas;
+  readonly control: Control;
+  readonly history: History;
+  readonly backups: Backups;
+  readonly sessions: OwnSessions;
+  /** The partitions whose replica on this node is being rebuilt. @owner api/comparison */
+  readonly rebuilding: Set<PartitionId>;
+  /** @owner api/comparison */
+  readonly healings: Map<PartitionId, Healing>;
+}
+
+export function newApi(shared: Shared, control: Control): Api {
+  const { peers, replicas } = control;
+  return {
+    ...shared,
+    peers,
+    replicas,
+    control,
+    history: newHistory(nowMs(shared)),
+    backups: newBackups(),
+    sessions: newOwnSessions(),
+    rebuilding: new Set(),
+    healings: new Map(),
+  };
+}

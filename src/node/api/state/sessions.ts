@@ -1,0 +1,94 @@
+// The sessions that a node keeps for writes with `retry` whose callers name none, and the groups in
+// which such writes share a session.
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Partition, Write } from '../../replica/index.ts';
+import type { Probe, RoutedCommit } from '../../shared/index.ts';
+
+/**
+ * Where a request goes. With a hash, each attempt goes to the partition that owns the hash then.
+ * Without one, it goes to the partition, as long as its range stays the same.
+ */
+export interface Destination {
+  readonly partitionId: PartitionId;
+  readonly hash: number | undefined;
+}
+
+export interface OwnSession {
+  readonly session: string;
+  sequence: number;
+}
+
+/** A write of a session, and its caller. */
+export class SessionWrite implements Destination {
+  readonly write: Write;
+  readonly partitionId: PartitionId;
+  readonly hash: number | undefined;
+  /** The version of the partition's range when the call began. */
+  readonly rangeVersion: number;
+  readonly promise: Promise<RoutedCommit>;
+  isAnswered = false;
+  readonly #probe: Probe;
+  #resolve!: (commit: RoutedCommit) => void;
+  #reject!: (error: unknown) => void;
+
+  constructor(write: Write, to: Destination, rangeVersion: number, probe: Probe) {
+    this.write = write;
+    this.partitionId = to.partitionId;
+    this.hash = to.hash;
+    this.rangeVersion = rangeVersion;
+    this.#probe = probe;
+    this.promise = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  succeed(commit: RoutedCommit): void {
+    if (this.isAnswered) return;
+    this.isAnswered = true;
+    this.#probe.succeed(commit);
+    this.#resolve(commit);
+  }
+
+  fail(error: unknown): void {
+    if (this.isAnswered) return;
+    this.isAnswered = true;
+    this.#probe.fail(error);
+    this.#reject(error);
+  }
+}
+
+/** The writes for one partition that wait for the next turn, in the order of their calls. */
+export interface Gathering {
+  readonly calls: [SessionWrite, ...SessionWrite[]];
+  commandCount: number;
+  bytes: number;
+}
+
+/** A group that was sent. */
+export interface SentGroup {
+  /** Fails the calls whose time is over. */
+  expire(nowMs: number): void;
+}
+
+export interface OwnSessions {
+  /** A partition has as many as it has had groups and single writes at a time. */
+  readonly idle: WeakMap<Partition, OwnSession[]>;
+  /** How many were made since the start. */
+  count: number;
+  readonly gatherings: Map<PartitionId, Gathering>;
+  readonly groups: Set<SentGroup>;
+  /** The calls in `groups`. Gathering stops at `queuedEntriesMax`. */
+  groupedCount: number;
+}
+
+export function newOwnSessions(): OwnSessions {
+  return {
+    idle: new WeakMap(),
+    count: 0,
+    gatherings: new Map(),
+    groups: new Set(),
+    groupedCount: 0,
+  };
+}

@@ -1,0 +1,25 @@
+// The calls of peers that this layer answers.
+
+import type { Topic } from '../peers/index.ts';
+import { progressTopic } from './backup/continuous.ts';
+import { positionsTopic } from './backup/positions.ts';
+import { backupTopics } from './backup/remote-copies.ts';
+import { rebuildTopic } from './comparison/rebuilding.ts';
+import { storesTopic } from './diagnosis/store-rules.ts';
+import { diagnosisTopics } from './diagnosis/topics.ts';
+import { replicaQueryTopic } from './routing/replica-query.ts';
+import { ticketsTopic } from './sessions/tickets.ts';
+import type { Api } from './state/context.ts';
+import { upgradeTopic } from './upgrade/report.ts';
+
+export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
+  ticketsTopic,
+  replicaQueryTopic,
+  rebuildTopic,
+  upgradeTopic,
+  storesTopic,
+  ...diagnosisTopics,
+  ...backupTopics,
+  positionsTopic,
+  progressTopic,
+];

@@ -1,0 +1,162 @@
+// Collects the status of an upgrade from all members. Members of earlier releases give no reports:
+// they are judged by their connections, and by what leaders say about them.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { findMembers } from '../../control/index.ts';
+import {
+  callPeer,
+  featureNames,
+  features,
+  hasContact,
+  isAvailable,
+  neededGeneration,
+  noteLedgerUsed,
+  obstaclesOf,
+  peerLacks,
+  releaseOf,
+  usedFeatures,
+} from '../../peers/index.ts';
+import { partitionOf } from '../../replica/index.ts';
+import type {
+  FeatureName,
+  FeatureStatus,
+  NodeRelease,
+  UpgradeStatus,
+  WaitLimits,
+  WaitOptions,
+  WayBack,
+} from '../../shared/index.ts';
+import { checkedOptions, checkOpen, limitsOf, nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { type UpgradeReport, upgradeTopic } from './report.ts';
+import { type Group, judgeRestart, type Member } from './restart.ts';
+import { machineVersions } from './versions.ts';
+
+type Asked = Member & { readonly report: UpgradeReport | undefined };
+
+/** Leaders that are asked for their voters at a time. */
+const searchesMax = 64;
+
+/** See `UpgradeMethods`. */
+export async function upgradeStatus(api: Api, options?: WaitOptions): Promise<UpgradeStatus> {
+  checkOpen(api);
+  const limits = limitsOf(api, checkedOptions(options));
+  const asking = Promise.all(
+    [...api.peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
+      const report = await askReport(api, nodeId, limits);
+      const contact = report ? 'reported' : contactOf(api, nodeId);
+      return { nodeId, replicaId, report, contact, unreached: report?.unreached };
+    }),
+  );
+  const [asked, machines] = await Promise.all([asking, machineVersions(api, undefined, limits)]);
+  const groups = groupsOf(partitionIdsOf(api.cluster.map), asked);
+  await askUnreported(api, groups, limits);
+  checkOpen(api);
+  if (asked.some(({ report }) => report?.hasLedger)) noteLedgerUsed(api.peers);
+  const members = new Map(asked.map((each) => [each.replicaId, each]));
+  return {
+    nodes: asked.map((each) => ({
+      ...shownRelease(api, each),
+      restart: judgeRestart(each, members, groups),
+    })),
+    features: featureNames.map((name) => featureStatus(api, name)),
+    wayBack: wayBackOf(api, asked, groups),
+    ...(machines.length > 0 && { machines }),
+  };
+}
+
+/** Takes half of the remaining time. The asked node gets a quarter for its reads. */
+async function askReport(
+  api: Api,
+  nodeId: NodeId,
+  { deadlineMs, signal }: WaitLimits,
+): Promise<UpgradeReport | undefined> {
+  if (peerLacks(api.peers, nodeId, 'reports')) return undefined;
+  const halfMs = Math.max(1, (deadlineMs - nowMs(api)) / 2);
+  const limits = { deadlineMs: nowMs(api) + halfMs, signal };
+  const call = { topic: upgradeTopic, request: Math.ceil(halfMs / 2), limits };
+  return callPeer(api.peers, nodeId, call).catch(unanswered);
+}
+
+function unanswered(error: unknown): undefined {
+  if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+  return undefined;
+}
+
+function contactOf(api: Api, peer: NodeId): Member['contact'] {
+  return hasContact(api.peers, peer) && peerLacks(api.peers, peer, 'reports')
+    ? 'connected'
+    : 'none';
+}
+
+function groupsOf(partitionIds: readonly PartitionId[], asked: readonly Asked[]): Group[] {
+  const byPartition = new Map<PartitionId, Group['reports']>(
+    partitionIds.map((id) => [id, new Map()]),
+  );
+  for (const { replicaId, report } of asked) {
+    for (const each of report?.replicas ?? [])
+      byPartition.get(each.partitionId)?.set(replicaId, each);
+  }
+  return [...byPartition].map(([partitionId, reports]) => {
+    const [newest] = [...reports.values()].sort((one, other) => other.confIndex - one.confIndex);
+    return { partitionId, members: newest, reports };
+  });
+}
+
+/** Gets the voters of the partitions that only nodes of earlier releases have. */
+async function askUnreported(api: Api, groups: Group[], limits: WaitLimits): Promise<void> {
+  const unreported = groups.filter(({ members }) => members === undefined);
+  const ask = async (group: Group): Promise<void> => {
+    const partition = partitionOf(api.replicas, group.partitionId);
+    const operation = { control: api.control, limits, isChanging: false };
+    const found = await findMembers(operation, partition);
+    // The answer names neither outgoing voters nor lost replicas.
+    if (found.isJoint || found.readmitting.length > 0) return;
+    const voters = found.voters.flatMap((nodeId) => api.peers.replicaIds.get(nodeId) ?? []);
+    group.members = { voters, votersOutgoing: [] };
+  };
+  while (unreported.length > 0 && nowMs(api) < limits.deadlineMs)
+    await Promise.all(unreported.splice(0, searchesMax).map((each) => ask(each).catch(unanswered)));
+}
+
+function shownRelease(api: Api, { nodeId, contact, report }: Asked): Omit<NodeRelease, 'restart'> {
+  const { generation, holdGeneration } = releaseOf(api.peers, nodeId) ?? {};
+  return {
+    nodeId,
+    isUp: contact !== 'none',
+    version: report?.version,
+    generation,
+    holdGeneration: holdGeneration === generation ? undefined : holdGeneration,
+  };
+}
+
+function featureStatus(api: Api, name: FeatureName): FeatureStatus {
+  const { peers } = api;
+  const { title, generation, stored } = features[name];
+  const isUsed = stored?.isUsed?.(peers) === true;
+  const heldBackBy = obstaclesOf(peers, name).filter(
+    ({ reason }) => !isUsed || reason !== 'unheard',
+  );
+  const unused = isAvailable(peers, name) ? 'available' : 'heldBack';
+  const state = isUsed ? 'inUse' : unused;
+  const endsWayBack = stored?.isSetAtGenesis ? state === 'inUse' : stored?.isUsed !== undefined;
+  return { name, title, generation, endsWayBack, state, heldBackBy };
+}
+
+function wayBackOf(api: Api, asked: readonly Asked[], groups: readonly Group[]): WayBack {
+  const generation = neededGeneration(api.peers);
+  const isLast = Object.values(features).every(
+    (each) => each.stored?.isSetAtGenesis || !each.stored?.isUsed || each.generation <= generation,
+  );
+  const isSeen = ({ reports }: Group): boolean =>
+    [...reports.values()].some((each) => each.isCurrent);
+  return {
+    generation,
+    endedBy: usedFeatures(api.peers),
+    isCertain: isLast || groups.every(isSeen),
+    waitsFor: asked.flatMap(({ nodeId, report }) => (report?.isChanging ? nodeId : [])),
+  };
+}

@@ -1,0 +1,76 @@
+// The versions of the typed machines in the whole cluster, for `upgradeStatus`, `explain` and
+// `overview`.
+
+import { machineField } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { machineNameOf, planSwitch, type Survey, survey } from '../../replica/index.ts';
+import type { MachineVersions, VersionObstacle, WaitLimits } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+
+/** Obstacles that are listed for one machine. A failed migration gives one for each partition. */
+const obstaclesMax = 32;
+
+/**
+ * Covers the machines that this node has, except those in a first version with `apply` that has no
+ * successor, or only one on demand.
+ *
+ * @param partitionId undefined: all partitions
+ * @param limits of the caller, of whose time the members get half
+ */
+export async function machineVersions(
+  { replicas, cluster: { map }, node }: Api,
+  partitionId?: PartitionId,
+  limits?: WaitLimits,
+): Promise<MachineVersions[]> {
+  const typed = [...replicas.partitions.values()].filter(
+    ({ id, versioning }) => versioning && map.entries.has(id) && (partitionId ?? id) === id,
+  );
+  if (typed.length === 0 || node.state !== 'running') return [];
+  const found = await survey(
+    replicas,
+    typed.map(({ id }) => id),
+    limits && { ...limits, deadlineMs: (nowMs(replicas) + limits.deadlineMs) / 2 },
+  );
+  const byName = Map.groupBy(
+    typed,
+    (each) => machineField(map, each.id).machine ?? machineNameOf(replicas, each),
+  );
+  return [...byName].flatMap(([machine, partitions]) => {
+    const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
+    const versions = versionsOf(found, machine, ids);
+    const isPlain = partitions.every(({ versioning }) => versioning?.agenda.isPlain);
+    const isOnDemand = partitions.every(({ versioning }) => versioning?.agenda.isOnDemand);
+    const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
+    if (isPlain && isSettled) return [];
+    const isBuiltIn = partitions.every(({ versioning }) => versioning?.agenda.isBuiltIn);
+    return isBuiltIn ? { ...versions, isBuiltIn } : versions;
+  });
+}
+
+function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {
+  const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(found, partitionId) }));
+  const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
+  const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
+  const needed = found.members.flatMap(({ facts }) =>
+    ids.flatMap((id) => facts?.get(id)?.neededVersion || []),
+  );
+  const isComplete = found.members.every(({ facts }) => ids.every((id) => facts?.has(id)));
+  return {
+    machine,
+    nodes: found.members.flatMap(({ nodeId, facts }) => {
+      const code = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
+      if (code === undefined) return [];
+      const { oldestVersion, newestVersion, heldVersion } = code;
+      return { nodeId, oldestVersion, newestVersion, heldVersion };
+    }),
+    versions: [...Map.groupBy(plans, ({ version }) => version)]
+      .map(([version, all]) => ({ version, partitionIds: all.map((plan) => plan.partitionId) }))
+      .sort((one, other) => one.version - other.version),
+    heldBackBy: [...obstacles.values()]
+      .sort((a, b) => isFailure(b) - isFailure(a))
+      .slice(0, obstaclesMax),
+    neededVersion:
+      isComplete && needed.length > 0 ? needed.reduce((a, b) => Math.min(a, b)) : undefined,
+  };
+}

@@ -1,0 +1,199 @@
+// Asks the members which versions they have the code of, and where their replicas stand. Nothing is
+// kept from one survey to the next: a node may have been restarted with other code.
+
+import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, hasContact, obstaclesOf, peerLacks } from '../../peers/index.ts';
+import type { WaitLimits } from '../../shared/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import type { MachineSurvey } from './first-switch.ts';
+import { heldVersionOf, machineNameOf, neededVersionOf } from './own-version.ts';
+import type { Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
+import { validTrial } from './trials.ts';
+
+/** The partitions that one call asks about. */
+const askedMax = 1_024;
+/** Election timeouts of silence after which a member is taken to be down. */
+const downElections = 2;
+
+interface Question {
+  readonly partitionIds: readonly PartitionId[];
+  /** Whether a caller waits for the switch of these partitions. */
+  readonly isAwaited: boolean;
+}
+
+export const versionsTopic: Topic<Question, readonly Facts[], Replicas> = {
+  name: 'versions',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: record<Question>({ partitionIds: list(whole, askedMax), isAwaited: flag }),
+  response: list(
+    record<Facts>({
+      partitionId: whole,
+      oldestVersion: whole,
+      newestVersion: whole,
+      isBuiltIn: flag,
+      heldVersion: optional(whole),
+      neededVersion: optional(whole),
+      replica: optional(
+        record<ReplicaFacts>({
+          version: whole,
+          confIndex: whole,
+          // A member that is being readmitted has two replica ids.
+          replicaIds: list(whole, 2 * memberCountMax),
+          triedVersion: whole,
+          failure: optional(text),
+        }),
+      ),
+    }),
+    askedMax,
+  ),
+  answer(replicas, { partitionIds, isAwaited }) {
+    const asked = partitionIds.flatMap((id) => replicas.partitions.get(id) ?? []);
+    if (isAwaited) for (const partition of asked) noteAwaited(replicas, partition);
+    return asked.flatMap((partition) => factsOf(replicas, partition) ?? []);
+  },
+};
+
+/** The caller asks again and again, but each of its surveys may wait for a silent member. */
+function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
+  if (partition.versioning === undefined) return;
+  partition.versioning.awaitedUntilTick = node.tickCount + 2 * settings.electionTicks;
+  if (serviceSteps.behind.has(partition)) serviceSteps.surveyAtTick = 0;
+  else serviceSteps.changed.add(partition);
+}
+
+/** Undefined until a machine in another thread has answered. */
+function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
+  const { id: partitionId, machine, versioning, raft } = partition;
+  if (versioning === undefined && machine?.agenda !== undefined) return undefined;
+  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.agenda ?? {};
+  const trial = versioning?.trial;
+  // A failure counts until another trial has passed.
+  const isValid = trial?.failure !== undefined || validTrial(replicas, partition) !== undefined;
+  const replica = {
+    version,
+    confIndex: raft.confIndex,
+    replicaIds: [...raft.progress.keys()],
+    triedVersion: isValid ? (trial?.version ?? 0) : 0,
+    failure: trial?.failure,
+  };
+  return {
+    partitionId,
+    oldestVersion,
+    newestVersion,
+    isBuiltIn: versioning?.agenda.isBuiltIn === true,
+    heldVersion: heldVersionOf(replicas, partition),
+    neededVersion: neededVersionOf(replicas, partition),
+    replica: hasReplica(partition) ? replica : undefined,
+  };
+}
+
+/** Asks all members, this node included. Each call has at most an election timeout. */
+export async function survey(
+  replicas: Replicas,
+  partitionIds: readonly PartitionId[],
+  {
+    isAwaited = false,
+    deadlineMs = Infinity,
+    signal,
+  }: Partial<WaitLimits & Pick<Question, 'isAwaited'>> = {},
+): Promise<Survey> {
+  const { peers, settings } = replicas;
+  const members = await Promise.all(
+    [...peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Member> => {
+      const facts = await askMember(replicas, nodeId, {
+        partitionIds,
+        isAwaited,
+        deadlineMs,
+        signal,
+      });
+      const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
+      const isHeard = facts !== undefined || hasContact(peers, nodeId);
+      const isDown = !isHeard && silentTicks >= downElections * settings.electionTicks;
+      return { nodeId, replicaId, facts, contact: isHeard ? 'heard' : isDown ? 'down' : 'lost' };
+    }),
+  );
+  return { members, gate: obstaclesOf(peers, 'services'), laterGate: obstaclesOf(peers, 'queues') };
+}
+
+/**
+ * As `survey`, for a caller who waits for a partition's switch. Those who ask meanwhile get the
+ * same result.
+ */
+export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
+  return shared(replicas, partitionId, () => survey(replicas, [partitionId], { isAwaited: true }));
+}
+
+/** As `survey`, for all partitions that have the machine of this one. */
+export async function surveyMachine(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<MachineSurvey> {
+  const { map } = replicas.cluster;
+  const name = machineNameOf(replicas, partition);
+  const partitionIds = [...replicas.partitions.values()]
+    .filter((each) => each.versioning && map.entries.has(each.id))
+    .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
+    .sort((one, other) => one - other);
+  const found = await survey(replicas, partitionIds);
+  // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
+  const isOutdated = replicas.cluster.map.nextPartitionId !== map.nextPartitionId;
+  const changingIds = partitionIds.filter((id) => changeOf(map, id) !== undefined);
+  return { ...found, partitionIds, changingIds, isOutdated };
+}
+
+/** As `surveyMachine`, for callers who wait. Those who ask meanwhile get the same result. */
+export function sharedMachineSurvey(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<MachineSurvey> {
+  return shared(replicas, machineNameOf(replicas, partition), () =>
+    surveyMachine(replicas, partition),
+  );
+}
+
+function shared<Found>(
+  { serviceSteps: { surveys } }: Replicas,
+  subject: PartitionId | string,
+  ask: () => Promise<Found>,
+): Promise<Found> {
+  const known = surveys.get(subject) as Promise<Found> | undefined;
+  const begun = known ?? ask().finally(() => surveys.delete(subject));
+  surveys.set(subject, begun);
+  return begun;
+}
+
+/** Resolves with undefined if the member does not answer. */
+async function askMember(
+  replicas: Replicas,
+  nodeId: NodeId,
+  { partitionIds, isAwaited, deadlineMs, signal }: WaitLimits & Question,
+): Promise<Member['facts']> {
+  if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
+  const facts = new Map<PartitionId, Facts>();
+  try {
+    for (let from = 0; from < partitionIds.length; from += askedMax) {
+      const request = { partitionIds: partitionIds.slice(from, from + askedMax), isAwaited };
+      const endMs = Math.min(deadlineMs, nowMs(replicas) + replicas.settings.electionMs);
+      const limits = { deadlineMs: endMs, signal };
+      const answer = await callPeer(replicas.peers, nodeId, {
+        topic: versionsTopic,
+        request,
+        limits,
+      });
+      for (const each of answer) facts.set(each.partitionId, each);
+    }
+  } catch (error) {
+    if (isKommanderError(error) && error.code !== 'ABORTED') return undefined;
+    throw error;
+  }
+  return facts;
+}

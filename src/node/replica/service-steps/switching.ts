@@ -1,0 +1,229 @@
+// The leader gives its partition a first version, and switches it to a later one when the members
+// can run it (`switch-plan.ts`) and the migration has passed its trials (`trials.ts`), for the
+// first switch of a machine on all its partitions (`first-switch.ts`).
+
+import { must } from '../../../base/assert.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { termAt } from '../../../raft/log.ts';
+import { callPeer, checkUpgraded, isAvailable } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { checkTrusted } from '../comparison/trusting.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { wantedVersionOf } from './demands.ts';
+import { planFirstSwitch, versionToBegin } from './first-switch.ts';
+import { heldVersionOf, machineNameOf } from './own-version.ts';
+import { isLed, noteStepFailed, submitStep } from './steps.ts';
+import { survey, surveyMachine } from './survey.ts';
+import { planSwitch } from './switch-plan.ts';
+import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
+
+/** Called when the machine of a led partition has told its version. */
+export function reviewSwitch(replicas: Replicas, partition: Partition): void {
+  const { serviceSteps } = replicas;
+  if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
+  const { oldestVersion, newestVersion } = partition.versioning?.agenda ?? {};
+  // A machine with a single version leaves no choice.
+  if (newestVersion !== undefined && oldestVersion === newestVersion)
+    return void begin(replicas, partition, newestVersion);
+  serviceSteps.behind.add(partition);
+  serviceSteps.surveyAtTick = 0;
+}
+
+/**
+ * Called at every tick. While a partition is behind, the members are asked per election timeout.
+ */
+export function tickSwitches(replicas: Replicas): void {
+  const { serviceSteps, node, settings } = replicas;
+  if (
+    serviceSteps.behind.size === 0 ||
+    serviceSteps.isSurveying ||
+    node.tickCount < serviceSteps.surveyAtTick
+  )
+    return;
+  for (const partition of serviceSteps.behind)
+    if (!isBehind(replicas, partition)) serviceSteps.behind.delete(partition);
+  serviceSteps.surveyAtTick = node.tickCount + settings.electionTicks;
+  void surveyBehind(replicas, [...serviceSteps.behind]);
+}
+
+/** Only a leader that has applied an entry of its own term knows the partition's version. */
+function isBehind(replicas: Replicas, partition: Partition): boolean {
+  const { raft, applying, versioning } = partition;
+  if (versioning === undefined) return false;
+  const { version, newestVersion, isOnDemand } = versioning.agenda;
+  if (version === newestVersion || !isLed(replicas, partition)) return false;
+  if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
+    return false;
+  if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;
+  if (version >= wantedVersionOf(replicas, partition)) return false;
+  return version < (heldVersionOf(replicas, partition) ?? newestVersion);
+}
+
+async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]): Promise<void> {
+  const { serviceSteps } = replicas;
+  serviceSteps.isSurveying = true;
+  const found = await survey(
+    replicas,
+    partitions.map(({ id }) => id),
+  );
+  const open = partitions
+    .map((partition) => ({
+      partition,
+      ...planSwitch(found, partition.id, wantedVersionOf(replicas, partition)),
+    }))
+    .filter(({ version, nextVersion }) => nextVersion > version);
+  for (const group of groupsOf(
+    replicas,
+    open.filter(({ version }) => version === 0),
+  ))
+    await beginGroup(replicas, group);
+  serviceSteps.isSurveying = false;
+  if (serviceSteps.isSwitching) return;
+  serviceSteps.isSwitching = true;
+  for (const group of groupsOf(
+    replicas,
+    open.filter(({ version }) => version > 0),
+  ))
+    await switchGroup(replicas, group);
+  serviceSteps.isSwitching = false;
+}
+
+/** The partitions of one machine that this node leads, and that can run the same later version. */
+interface Group {
+  readonly first: Partition;
+  readonly partitions: readonly Partition[];
+  readonly version: number;
+}
+
+function groupsOf(
+  replicas: Replicas,
+  plans: readonly { readonly partition: Partition; readonly nextVersion: number }[],
+): Group[] {
+  const groups = Map.groupBy(
+    plans,
+    ({ partition, nextVersion }) => `${nextVersion} ${machineNameOf(replicas, partition)}`,
+  );
+  return [...groups.values()].map((all) => {
+    const { partition: first, nextVersion: version } = must(all[0], 'a group is not empty');
+    return { first, partitions: all.map(({ partition }) => partition), version };
+  });
+}
+
+/** A new partition does not get ahead of the others, which would end their way back. */
+async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { isBuiltIn, oldestVersion } = group.first.versioning?.agenda ?? {};
+  const version =
+    isBuiltIn || oldestVersion === group.version
+      ? group.version
+      : versionToBegin(await surveyMachine(replicas, group.first), group.version);
+  for (const partition of group.partitions) void begin(replicas, partition, version);
+}
+
+/** Never rejects: the next survey tries again. */
+async function begin(replicas: Replicas, partition: Partition, version: number): Promise<void> {
+  const { versioning } = partition;
+  if (versioning?.agenda.version !== 0 || versioning.isBeginning) return;
+  if (!isBehind(replicas, partition)) return;
+  versioning.isBeginning = true;
+  try {
+    checkUpgraded(replicas.peers, 'services');
+    const isUpgraded =
+      versioning.agenda.journal !== undefined && isAvailable(replicas.peers, 'journals');
+    await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
+  } catch (error) {
+    replicas.serviceSteps.behind.add(partition);
+    noteStepFailed(replicas, partition, error);
+  } finally {
+    versioning.isBeginning = false;
+  }
+}
+
+/** Never rejects: the next survey tries again. */
+async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { first, partitions, version } = group;
+  const failed = (partition: Partition) => (error: unknown) =>
+    noteStepFailed(replicas, partition, error);
+  const { isBuiltIn } = first.versioning?.agenda ?? {};
+  if (!isBuiltIn && !(await tryEverywhere(replicas, group).catch(failed(first)))) return;
+  for (const partition of partitions)
+    await trySwitch(replicas, partition, version).catch(failed(partition));
+}
+
+/**
+ * Makes the trials that the first switch of a machine waits for. All leaders ask in the same order,
+ * so they wait for the same trial, and none depends on another leader.
+ *
+ * @returns whether the partitions may switch
+ */
+async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean> {
+  const { first, partitions, version } = group;
+  const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
+  if (isAllowed) return true;
+  const failed = due.filter(({ hasFailed }) => hasFailed);
+  for (const { partitionId, nodeId } of failed) {
+    if (await askForTrial(replicas, nodeId, { partitionId, version })) continue;
+    // While one fails, the others are tried once, so that the operator learns of all failures.
+    for (const partition of partitions)
+      if (partition.versioning?.trial?.version !== version && isBehind(replicas, partition))
+        await tryMigration(replicas, partition, version);
+    return false;
+  }
+  for (const [partitionId, trials] of Map.groupBy(due, (each) => each.partitionId)) {
+    const nodeIds = trials.map(({ nodeId }) => nodeId);
+    if (!partitions.some((each) => isBehind(replicas, each))) return false;
+    if (!(await tryOn(replicas, nodeIds, { partitionId, version }))) return false;
+  }
+  return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
+}
+
+async function trySwitch(replicas: Replicas, partition: Partition, version: number): Promise<void> {
+  const { id: partitionId } = partition;
+  /** The replicas that have yet to pass; undefined if the switch is not possible. */
+  const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
+    const found = await survey(replicas, [partitionId]);
+    const plan = planSwitch(found, partitionId, wantedVersionOf(replicas, partition));
+    const isOpen = plan.version < version && plan.nextVersion === version;
+    return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
+  };
+  // A switch would end the way back to the code with which the replicas agreed.
+  await checkTrusted(replicas, partition);
+  const untried = await untriedNow();
+  if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
+  // The writes since the trial may have added what the migration fails at.
+  const { index = 0, endedMs = 0 } = partition.versioning?.trial ?? {};
+  const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs;
+  const isChanged = isOld && index < partition.applying.lastApplied;
+  if (isChanged) await tryMigration(replicas, partition, version);
+  if (isChanged || untried.length > 0) await checkTrusted(replicas, partition);
+  // Meanwhile a node may have been restarted, or have got a replica.
+  if ((isChanged || untried.length > 0) && (await untriedNow())?.length !== 0) return;
+  // The merge would migrate the other partition without a trial.
+  if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
+  checkUpgraded(replicas.peers, 'services');
+  const step = await submitStep(replicas, partition, { kind: 'switch', version });
+  const fields = { partitionId, version, index: step.index };
+  replicas.observe({ level: 'info', name: 'version-switched', fields });
+}
+
+/** A slow migration blocks its node, so one replica tries it at a time, and the leader last. */
+async function tryOn(
+  replicas: Replicas,
+  nodeIds: readonly NodeId[],
+  request: TrialRequest,
+): Promise<boolean> {
+  const partition = replicas.partitions.get(request.partitionId);
+  const leader = partition && leaderNode(replicas, partition);
+  const rank = (nodeId: NodeId): number => Number(nodeId === leader);
+  for (const nodeId of nodeIds.toSorted((one, other) => rank(one) - rank(other)))
+    if (!(await askForTrial(replicas, nodeId, request))) return false;
+  return true;
+}
+
+/** @throws PEER_UNAVAILABLE the trial takes longer than an election timeout, and goes on */
+function askForTrial(replicas: Replicas, nodeId: NodeId, request: TrialRequest): Promise<boolean> {
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  return callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
+}

@@ -1,0 +1,74 @@
+// What the services in the partitions that this node leads are waiting for, and what each replica
+// knows of the versions of its machine.
+
+import type { Agenda } from '../../../ports/service-steps.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+
+export interface ServiceSteps<Partition> {
+  /** Led partitions whose state may have changed since their machine was last asked. */
+  readonly changed: Set<Partition>;
+  /** The last agenda of each led partition that has timers. */
+  readonly pending: Map<Partition, Agenda>;
+  /** Partitions whose machine is being asked, or whose step is not applied yet. */
+  readonly busy: Set<Partition>;
+  /** Led partitions that have no version, or an earlier one than this node would run. */
+  readonly behind: Set<Partition>;
+  /** When the members are next asked about the partitions in `behind`. */
+  surveyAtTick: number;
+  isSurveying: boolean;
+  /** Whether partitions are being switched, which happens one after the other. */
+  isSwitching: boolean;
+  /** Whether the migrations that `holdVersions` holds back are being tried. */
+  isTryingHeld: boolean;
+  /** The sum of the durations of each replica's last trial. */
+  trialsMs: number;
+  /** Ends with the last trial of a migration on this node. One runs at a time. */
+  lastTrial: Promise<unknown>;
+  /** The surveys of a partition or a machine that are under way, which all who need one share. */
+  readonly surveys: Map<PartitionId | string, Promise<unknown>>;
+}
+
+export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
+  return {
+    changed: new Set(),
+    pending: new Map(),
+    busy: new Set(),
+    behind: new Set(),
+    surveyAtTick: 0,
+    isSurveying: false,
+    isSwitching: false,
+    isTryingHeld: false,
+    trialsMs: 0,
+    lastTrial: Promise.resolve(),
+    surveys: new Map(),
+  };
+}
+
+/** What a replica knows of the versions of its machine, without asking the machine. */
+export interface Versioning {
+  /** As of the last entry or snapshot that could change the version. */
+  agenda: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
+  /** The last switch that was applied since the start, or 0. */
+  switchIndex: LogIndex;
+  /** The last trial of a migration that has ended. */
+  trial: Trial | undefined;
+  /** The trial that is under way. */
+  trying: Promise<void> | undefined;
+  /** Whether the leader's `begin` is queued or not applied yet. */
+  isBeginning: boolean;
+  /** Until this tick, a caller is taken to wait for a switch. */
+  awaitedUntilTick: number;
+  /** The last demand for a gated version of a built-in machine. */
+  demand?: { readonly version: number; readonly untilTick: number };
+}
+
+export interface Trial {
+  readonly version: number;
+  /** Why the migration has failed; undefined if it has passed. */
+  readonly failure: string | undefined;
+  /** The last entry of the state that was tried. */
+  readonly index: LogIndex;
+  readonly endedMs: number;
+  readonly durationMs: number;
+}

@@ -1,0 +1,181 @@
+// What a worker does under one lease. One exchange is under way at a time, and the jobs that end
+// meanwhile go into the next, so a busy worker writes once for many jobs. A job costs no timer, and
+// gets a signal of its own only if its handler asks for one.
+
+import { type Context, onAbort, send } from '../calls/context.ts';
+import { waitFor } from '../calls/waiting.ts';
+import type { Holding, Lease } from '../leases/lease.ts';
+import type { LeaseRequest } from '../leases/table.ts';
+import { errorText } from '../library.ts';
+import type { Retries } from '../state.ts';
+import { type Exchange, exchange, exchangeLimits, type Grant } from './exchange.ts';
+import type { JobHandler, RunningJob } from './types.ts';
+
+/** The state of one worker. */
+export interface WorkerState<Value> {
+  readonly context: Context;
+  readonly request: LeaseRequest & Retries;
+  readonly handler: JobHandler<Value>;
+  readonly concurrency: number;
+  readonly report: (error: unknown, job?: RunningJob<Value>) => void;
+  readonly stopping: AbortSignal;
+  /** Handlers that have not ended, also those of leases that were lost. */
+  runningCount: number;
+  /** Whether the queue is thought to have a ready job. */
+  isReady: boolean;
+  /** Whether the last exchange had nothing to report, and got no job. */
+  wasEmpty: boolean;
+  /** Settles at the next change of these fields. Undefined while nobody waits for one. */
+  change: PromiseWithResolvers<void> | undefined;
+}
+
+/** The lists have the jobs that are not reported yet. */
+interface LeaseWork extends Pick<Exchange, 'done' | 'failed'> {
+  readonly unstarted: number[];
+  readonly lease: Lease;
+  runningCount: number;
+}
+
+export function changeOf<Value>(worker: WorkerState<Value>): Promise<void> {
+  worker.change ??= Promise.withResolvers();
+  return worker.change.promise;
+}
+
+export function noteChange<Value>(worker: WorkerState<Value>): void {
+  worker.change?.resolve();
+  worker.change = undefined;
+}
+
+export function noteGrant<Value>(
+  worker: WorkerState<Value>,
+  { ready, wasEmpty }: { readonly ready: number; readonly wasEmpty: boolean },
+): void {
+  worker.isReady = ready > 0;
+  worker.wasEmpty = wasEmpty;
+  noteChange(worker);
+}
+
+/** How many jobs the next exchange asks for. */
+export function roomOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
+  if (worker.stopping.aborted || !(worker.isReady || isWriting)) return 0;
+  return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);
+}
+
+/** Resolves when the handlers of this lease have ended, and what can be reported of them is. */
+export async function workUnderLease<Value>(
+  worker: WorkerState<Value>,
+  holding: Holding<Grant>,
+): Promise<void> {
+  const { lease, grant, forget } = holding;
+  const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
+  const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
+  let isOver = false;
+  startJobs(worker, work, grant);
+  for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !isOver); ) {
+    if (isOver || (endedCount() === 0 && (roomOf(worker) === 0 || lease.signal.aborted))) {
+      await changeOf(worker);
+      continue;
+    }
+    // More handlers may end in this turn of the event loop.
+    if (work.runningCount > 0) await new Promise<void>((go) => worker.context.clock.defer(go));
+    const done = work.done.splice(0, exchangeLimits.countMax);
+    const failed = work.failed.splice(0, exchangeLimits.failedCountMax);
+    const count = lease.isHeld() ? Math.max(0, roomOf(worker, true) - endedCount()) : 0;
+    const asked = { ...worker.request, token: lease.token, turn: turn++, done, failed, count };
+    const unstarted = work.unstarted.length > 0 && { unstarted: work.unstarted.splice(0) };
+    const answer = await answerTo(worker, lease, unstarted ? { ...asked, ...unstarted } : asked);
+    if (answer !== undefined) startJobs(worker, work, answer, done.length + failed.length > 0);
+    else forget();
+    isOver = answer === undefined;
+  }
+  forget();
+}
+
+/** Resolves with undefined if the lease has ended, or is given up. */
+async function answerTo<Value>(
+  { context, report }: WorkerState<Value>,
+  { signal }: Lease,
+  asked: Exchange,
+): Promise<Grant | undefined> {
+  const write = async () => ({ answer: await send(context, exchange, asked) });
+  try {
+    return (await write().catch(() => waitFor(context, { signal }, write))).answer;
+  } catch (error) {
+    report(signal.aborted ? signal.reason : error);
+    return undefined;
+  }
+}
+
+function startJobs<Value>(
+  worker: WorkerState<Value>,
+  work: LeaseWork,
+  grant: Grant,
+  hasReported = false,
+): void {
+  const jobs = JSON.parse(grant.jobs) as [number, number, Value][];
+  noteGrant(worker, { ready: grant.ready, wasEmpty: jobs.length === 0 && !hasReported });
+  for (const fields of jobs) {
+    // The worker may have given up meanwhile, or an earlier handler may have blocked the process.
+    if (!work.lease.isHeld()) work.unstarted.push(fields[0]);
+    else void runJob(worker, work, new Attempt(work.lease, grant.jobToken, fields));
+  }
+}
+
+async function runJob<Value>(
+  worker: WorkerState<Value>,
+  work: LeaseWork,
+  job: Attempt<Value>,
+): Promise<void> {
+  const { handler } = worker;
+  const { id } = job;
+  worker.runningCount += 1;
+  work.runningCount += 1;
+  try {
+    await handler(job);
+    work.done.push(id);
+  } catch (error) {
+    work.failed.push([id, errorText(error)]);
+    worker.report(error, job);
+  }
+  Attempt.end(job);
+  worker.runningCount -= 1;
+  work.runningCount -= 1;
+  noteChange(worker);
+}
+
+/** A class, because making an object with a getter of its own costs more than the rest of a job. */
+class Attempt<Value> implements RunningJob<Value> {
+  readonly id: number;
+  readonly attempt: number;
+  readonly value: Value;
+  readonly token: number;
+  readonly #lease: Lease;
+  #signal: AbortSignal | undefined;
+  #stopListening: (() => void) | undefined;
+  #isOver = false;
+
+  constructor(lease: Lease, token: number, fields: readonly [number, number, Value]) {
+    [this.id, this.attempt, this.value] = fields;
+    this.token = token;
+    this.#lease = lease;
+  }
+
+  static end(job: Attempt<unknown>): void {
+    job.#isOver = true;
+    job.#stopListening?.();
+  }
+
+  get isHeld(): () => boolean {
+    return () => !this.#isOver && this.#lease.isHeld();
+  }
+
+  /** The lease's own signal would collect the listeners of all its jobs. */
+  get signal(): AbortSignal {
+    if (this.#signal !== undefined) return this.#signal;
+    const { signal } = this.#lease;
+    const own = new AbortController();
+    if (!this.#isOver) this.#stopListening = onAbort(signal, () => own.abort(signal.reason));
+    this.#signal = own.signal;
+    return own.signal;
+  }
+}

@@ -1,0 +1,72 @@
+// Makes a spoiled block at the end of a segment provable. Short batches share a block, and each of
+// them writes the whole block again. A disk without powersafe overwrite may spoil the block in a
+// power cut, together with every record that proves the batches in it to be synced. The rest would
+// look like a torn write. So once per shared block, the proof is also written far from the block:
+// the sync proof is a record in the last whole block of the file. The sync proof is never part of
+// the chain of records.
+
+import { blockBytes, blockStart } from '../files/direct-writes.ts';
+import type { StoredFile } from '../files/files.ts';
+import { closedRecord, encodeBatchRecords, recordBytes, type StreamPlace } from './record.ts';
+
+/** The state of the sync proof of the last segment. */
+export interface SyncProof {
+  /**
+   * The first batch in the block that is being filled, until a sync proof says that it was synced.
+   */
+  unprovenBatch: number | undefined;
+  /** Whether the file may contain a sync proof. */
+  isWritten: boolean;
+}
+
+/** Where the sync proof of a segment of this size is. */
+export function syncProofOffset(segmentBytes: number): number {
+  return blockStart(segmentBytes) - blockBytes;
+}
+
+/**
+ * Notes a batch that takes the bytes `from … end - 1`.
+ * @returns whether a sync proof must be written with it
+ */
+export function needsSyncProof(
+  syncProof: SyncProof,
+  { batchNumber, syncedBatch }: StreamPlace,
+  { from, end }: { readonly from: number; readonly end: number },
+): boolean {
+  if (from <= blockStart(end)) {
+    syncProof.unprovenBatch = batchNumber;
+    return false;
+  }
+  if (syncProof.unprovenBatch === undefined || syncProof.unprovenBatch > syncedBatch) return false;
+  syncProof.unprovenBatch = undefined;
+  syncProof.isWritten = true;
+  return true;
+}
+
+/** Writes the sync proof, unless the records have reached its place. The next sync covers it. */
+export async function writeSyncProof(
+  file: StoredFile,
+  place: StreamPlace,
+  endOffset: number,
+): Promise<void> {
+  const offset = syncProofOffset(file.byteLength);
+  if (offset < endOffset) return;
+  await file.write(encodeBatchRecords([closedRecord], place, 0).parts, offset);
+}
+
+/**
+ * Removes the sync proof for good, before the next segment gets records. Earlier releases take a
+ * sync proof for the remains of a torn write, and take records after such remains for damage.
+ *
+ * @param endOffset after the last byte that was written, which the sync proof protects until it is
+ *   synced
+ */
+export async function removeSyncProof(file: StoredFile, endOffset: number): Promise<void> {
+  await file.sync();
+  const offset = syncProofOffset(file.byteLength);
+  const from = Math.max(offset, endOffset);
+  const end = offset + recordBytes(0);
+  if (from >= end) return;
+  await file.write([new Uint8Array(end - from)], from);
+  await file.sync();
+}
