@@ -15,7 +15,7 @@ const links: Readonly<Record<string, string>> = {
   bootstrapExpect: '[joining](#joining)',
   discovery: '[discovery](#discovery)',
   security: '[security](#security)',
-  checkpointBytes: '[checkpoints](../build/bytes-and-adapters.md#how-long-the-log-gets)',
+  checkpointBytes: '[checkpoints](../low-level/machines-of-bytes.md#how-long-the-log-gets)',
   splitBytes: '[the rules](../operate/partitions.md#automatic-splits-and-merges)',
   wal: '[log stores](options.md#log-stores)',
   protocolVersionMax: '[versions](../internals/wire-format.md#versions)',

@@ -34,8 +34,8 @@ const pages = [...guides, 'docs/reference/client.md', 'docs/reference/transactio
 
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
-  'docs/build/testing.md': 1,
   'docs/build/versions.md': 1,
+  'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 2,
   'docs/operate/discovery.md': 2,

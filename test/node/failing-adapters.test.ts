@@ -1,6 +1,6 @@
 // Adapters of others that throw, at once or by a promise, at any of their methods: the process goes
 // on, every caller is answered, and what becomes of the node is what the documentation says
-// (docs/build/bytes-and-adapters.md#adapters).
+// (docs/low-level/adapters.md).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -60,7 +60,7 @@ function machineOn(disk: MachineDisk): StateMachine {
     },
     async restore(data) {
       disk.restoreCount += 1;
-      // As `docs/build/bytes-and-adapters.md` allows: an index of 0 until it is done.
+      // As `docs/low-level/machines-of-bytes.md` allows: an index of 0 until it is done.
       disk.written = nothing;
       disk.synced = nothing;
       disk.written = JSON.parse(utf8Text(await data.bytes())) as Stored;

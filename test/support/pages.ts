@@ -12,10 +12,13 @@ import { quickStart } from './quick-start.ts';
 /** Of the package. */
 export const root: string = path.join(import.meta.dirname, '../..');
 
-/** The pages of the parts Start, Build and Operate. */
-export const guides: readonly string[] = globSync('docs/{start,build,operate}/*.md', {
-  cwd: root,
-}).sort();
+/** The pages that teach: all but the reference and the internals. */
+export const guides: readonly string[] = globSync(
+  'docs/{start,build,low-level,server,operate}/*.md',
+  {
+    cwd: root,
+  },
+).sort();
 
 export interface Fence {
   readonly language: string;

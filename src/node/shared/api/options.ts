@@ -231,7 +231,7 @@ export interface NodeOptions {
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
    * Bytes of log since the last checkpoint after which the leader [creates
-   * one](docs/build/bytes-and-adapters.md#how-long-the-log-gets), if its last snapshot is not
+   * one](docs/low-level/machines-of-bytes.md#how-long-the-log-gets), if its last snapshot is not
    * larger; 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;

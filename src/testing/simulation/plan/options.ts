@@ -132,7 +132,7 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
 /** The options of a run, with the user's types erased. */
 export type AnySimulationOptions = SimulationOptions<unknown, unknown, StateMachine>;
 
-/** What the partitions of a run have (docs/build/bytes-and-adapters.md). */
+/** What the partitions of a run have (docs/low-level/machines-of-bytes.md). */
 const machineKinds = ['inMemory', 'onDisk', 'mixed', 'none'] as const;
 export type MachineKind = (typeof machineKinds)[number];
 
