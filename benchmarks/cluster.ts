@@ -7,7 +7,6 @@
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
 //     [--busy THREADS] [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
-import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { alternate, type Outcome } from './support/alternation.ts';
@@ -22,7 +21,7 @@ import {
 import { type Candidate, type Case, caseName } from './support/candidate.ts';
 import { compiledEntry } from './support/cluster-processes.ts';
 import { comparisonsOf, headLine, outcomeLines } from './support/cluster-report.ts';
-import { summarizeProfile } from './support/cpu-profile.ts';
+import { printProfiles } from './support/cpu-profile.ts';
 import { libraryCandidate } from './support/library-candidate.ts';
 import { describeMachine, occupyCores } from './support/machine-load.ts';
 import { walEngines } from './support/node-requests.ts';
@@ -179,20 +178,6 @@ function printJson(machine: string, outcomes: readonly Outcome[]): void {
       key === 'latencies' && !values.histogram ? undefined : value,
     ),
   );
-}
-
-const functionsShown = 25;
-
-function printProfiles(directory: string): void {
-  for (const file of readdirSync(directory).sort()) {
-    if (!file.endsWith('.cpuprofile')) continue;
-    const { busyMicros, layers, functions } = summarizeProfile(join(directory, file));
-    const part = (micros: number): string => `${((micros / busyMicros) * 100).toFixed(1)} %`;
-    console.log(`\n${file}: busy ${Math.round(busyMicros / 1_000)} ms`);
-    for (const { layer, micros } of layers) console.log(`  ${part(micros).padStart(7)}  ${layer}`);
-    for (const { layer, name, micros } of functions.slice(0, functionsShown))
-      console.log(`  ${part(micros).padStart(7)}  ${layer}: ${name}`);
-  }
 }
 
 await withStoreRoot('cluster', main).catch(reportUsage);

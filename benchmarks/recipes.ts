@@ -6,7 +6,7 @@
 //     [--milliseconds 700] [--warm-up 1500] [--repeat 3]
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
@@ -15,6 +15,7 @@ import { choicesOf, numberOf } from './support/arguments.ts';
 import { freeEndpoints, NodeProcess } from './support/cluster-processes.ts';
 import { etcdLeader, startEtcd, startRedis, startServers } from './support/http-clusters.ts';
 import { describeMachine } from './support/machine-load.ts';
+import { installedPeers } from './support/peer-packages.ts';
 import type { Load, Measured, RecipeRequests } from './support/recipes-process.ts';
 import { median, rounded, sum } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
@@ -134,24 +135,9 @@ async function openSide(stack: AsyncDisposableStack, name: SideName, data: strin
   else if (name === 'etcd') await driver.ask('etcd', await etcdLeader(servers));
   else {
     const port = Number(new URL(`${servers.urls[0]}`).port);
-    await driver.ask('bullmq', { port, packages: installedPeers() });
+    await driver.ask('bullmq', { port, packages: installedPeers(peerPackages) });
   }
   return { name, driver, cpuMs: async () => servers.cpuMs() + (await driver.ask('cpuMs')) };
-}
-
-/** The directory with BullMQ, which is installed when it is missing. */
-function installedPeers(): string {
-  const place = join(import.meta.dirname, '../.kommander', peerPackages.join('+'));
-  if (existsSync(join(place, 'node_modules/.package-lock.json'))) return place;
-  mkdirSync(place, { recursive: true });
-  writeFileSync(join(place, 'package.json'), '{ "private": true }');
-  const flags = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
-  const { status } = spawnSync('npm', ['install', ...flags, ...peerPackages], {
-    cwd: place,
-    stdio: ['ignore', 'ignore', 'inherit'],
-  });
-  if (status !== 0) throw new Error('BullMQ could not be installed: leave it out of --sides');
-  return place;
 }
 
 async function measure({ side, load, inFlight, rounds }: Case, ms: number): Promise<void> {

@@ -3,7 +3,8 @@
 // (RocksDB, sockets, checksums) counts for the layer of the function that called it. A call that
 // blocks the thread, as a sync does, counts like work.
 
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 
 interface ProfileNode {
   readonly id: number;
@@ -54,8 +55,22 @@ const layers: readonly (readonly [pattern: RegExp, layer: string])[] = [
   [/^node:/, 'Node.js'],
 ];
 
+const functionsShown = 25;
+
+export function printProfiles(directory: string): void {
+  for (const file of readdirSync(directory).sort()) {
+    if (!file.endsWith('.cpuprofile')) continue;
+    const { busyMicros, layers, functions } = summarizeProfile(join(directory, file));
+    const part = (micros: number): string => `${((micros / busyMicros) * 100).toFixed(1)} %`;
+    console.log(`\n${file}: busy ${Math.round(busyMicros / 1_000)} ms`);
+    for (const { layer, micros } of layers) console.log(`  ${part(micros).padStart(7)}  ${layer}`);
+    for (const { layer, name, micros } of functions.slice(0, functionsShown))
+      console.log(`  ${part(micros).padStart(7)}  ${layer}: ${name}`);
+  }
+}
+
 /** Reads and sums up a `.cpuprofile` file. */
-export function summarizeProfile(file: string): ProfileSummary {
+function summarizeProfile(file: string): ProfileSummary {
   const profile = JSON.parse(readFileSync(file, 'utf8')) as Profile;
   const byId = new Map(profile.nodes.map((node) => [node.id, node]));
   const callers = new Map<number, ProfileNode>();

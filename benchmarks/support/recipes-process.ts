@@ -8,7 +8,7 @@ import { assert, must } from '../../src/base/assert.ts';
 import type { KommanderNode } from '../../src/index.ts';
 import type { SharedRecipes } from '../../src/recipes/index.ts';
 import { answerParent } from './answering.ts';
-import { noLatencies, noteLatency, quantileMs } from './latencies.ts';
+import { closedLoop } from './side-process.ts';
 
 export type Load = 'push' | 'work' | 'lock';
 
@@ -146,24 +146,4 @@ function callsOf(recipes: SharedRecipes): Calls {
 function countDown(count: number, onZero: (value: undefined) => void): () => void {
   let restCount = count;
   return () => (--restCount === 0 ? onZero(undefined) : undefined);
-}
-
-/** Rejects if a call fails. */
-async function closedLoop(
-  inFlight: number,
-  durationMs: number,
-  call: (caller: number) => Promise<unknown> | undefined,
-): Promise<Measured> {
-  const [latencies, startMs] = [noLatencies(), performance.now()];
-  let count = 0;
-  const keepCalling = async (_: unknown, caller: number): Promise<void> => {
-    for (let nowMs = startMs; nowMs - startMs < durationMs; count++) {
-      const sinceMs = nowMs;
-      await call(caller);
-      nowMs = performance.now();
-      noteLatency(latencies, nowMs - sinceMs);
-    }
-  };
-  await Promise.all(Array.from({ length: inFlight }, keepCalling));
-  return { count, ms: performance.now() - startMs, p99Ms: quantileMs(latencies, 0.99) };
 }

@@ -1,0 +1,143 @@
+// One process of the benchmark `postgres`: a node with the service, or a caller of servers.
+
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import * as v from 'valibot';
+import { assert } from '../../src/base/assert.ts';
+import type * as Client from '../../src/client/with-recipes.ts';
+import type * as Kommander from '../../src/index.ts';
+import type * as Sqlite from '../../src/sqlite/index.ts';
+import { answerAsSide, importFrom, type Opened, type Opening } from './side-process.ts';
+
+const Payment = v.object({ account: v.string(), id: v.number(), amount: v.number() });
+type Payment = v.InferOutput<typeof Payment>;
+
+interface Bank {
+  open(account: string): Promise<unknown>;
+  /** False if the balance is too low. */
+  pay(payment: Payment): Promise<boolean>;
+  balance(account: string, options?: { consistency: 'lease' }): Promise<number | undefined>;
+}
+
+/** What is used of `pg`, which is installed only for a run. */
+interface Pg {
+  Pool: new (
+    options: object,
+  ) => {
+    query(query: object | string): Promise<{ rowCount: number; rows: { balance: number }[] }>;
+  };
+}
+
+const accounts = Array.from({ length: 1_000 }, (_, at) => `account${at}`);
+const credit = 1_000_000_000;
+const token = 'a-token-that-is-good-enough-for-a-benchmark';
+/** Reads with a lease resolve at once, and would keep the event loop from turning. */
+const leaseReadsPerTurn = 16;
+const schema = `CREATE TABLE accounts (account TEXT PRIMARY KEY, balance INTEGER);
+  CREATE TABLE payments (account TEXT, id INTEGER, amount INTEGER, PRIMARY KEY (account, id))`;
+
+const byAccount = { input: v.string(), key: (account: string) => account, public: true } as const;
+const byPayment = { input: Payment, key: ({ account }: Payment) => account, public: true } as const;
+
+answerAsSide(async (opening) => {
+  const { side, library, node: settings, urls = [] } = opening;
+  if (side === 'postgres') return loadsOf(await postgresBank(opening));
+  if (settings === undefined) {
+    const { createClient } = await importFrom<typeof Client>(library, 'client/with-recipes.js');
+    return loadsOf(createClient({ urls, token }).service<ReturnType<typeof inMemory>>('bank'));
+  }
+  const kommander = await importFrom<typeof Kommander>(library, 'index.js');
+  const http = side === 'client' ? { http: { listen: '127.0.0.1:0', tokens: [token] } } : {};
+  const options = { ...settings, ...http, logger() {} };
+  if (side === 'sqlite') {
+    const bank = inSqlite(kommander, await importFrom(library, 'sqlite/index.js'));
+    const node = await kommander.openNode({ ...options, machines: { bank } });
+    return { node, ...loadsOf(node.service(bank)) };
+  }
+  const bank = inMemory(kommander);
+  const node = await kommander.openNode({ ...options, machines: { bank } });
+  return { node, ...loadsOf(node.service(bank)) };
+});
+
+function loadsOf(bank: Bank): Opened {
+  let count = 0;
+  const nextAccount = (): string => accounts[++count % accounts.length] as string;
+  const checkPaid = (isPaid: boolean): void => assert(isPaid, 'the balance suffices');
+  const checkFound = (balance?: number): void => assert(balance !== undefined, 'it is open');
+  const lease = { consistency: 'lease' } as const;
+  return {
+    prepare: () => Promise.all(accounts.map((account) => bank.open(account))),
+    calls: {
+      write: () => bank.pay({ account: nextAccount(), id: count, amount: 1 }).then(checkPaid),
+      read: () => bank.balance(nextAccount()).then(checkFound),
+      async lease() {
+        const account = nextAccount();
+        if (count % leaseReadsPerTurn === 0) await nextTurn();
+        checkFound(await bank.balance(account, lease));
+      },
+    },
+  };
+}
+
+function inMemory({ command, defineMachine, query }: typeof Kommander) {
+  return defineMachine({
+    initial: () => new Map<string, { balance: number; payments: Map<number, number> }>(),
+    keyed: true,
+    commands: {
+      open: command(byAccount, (state, account) => {
+        state.set(account, { balance: credit, payments: new Map() });
+      }),
+      pay: command(byPayment, (state, { account, id, amount }) => {
+        const found = state.get(account);
+        if (found === undefined || found.balance < amount) return false;
+        found.balance -= amount;
+        found.payments.set(id, amount);
+        return true;
+      }),
+    },
+    queries: { balance: query(byAccount, (state, account) => state.get(account)?.balance) },
+  });
+}
+
+function inSqlite({ command, defineMachine, query }: typeof Kommander, { sqlite }: typeof Sqlite) {
+  const debit = 'UPDATE accounts SET balance = balance - ? WHERE account = ? AND balance >= ?';
+  const select = 'SELECT balance FROM accounts WHERE account = ?';
+  return defineMachine({
+    initial: sqlite({ schema, keys: { accounts: 'account', payments: 'account' } }),
+    commands: {
+      open: command(byAccount, (db, account) => {
+        db.run('INSERT INTO accounts VALUES (?, ?)', account, credit);
+      }),
+      pay: command(byPayment, (db, { account, id, amount }) => {
+        if (db.run(debit, amount, account, amount).changes === 0) return false;
+        db.run('INSERT INTO payments VALUES (?, ?, ?)', account, id, amount);
+        return true;
+      }),
+    },
+    queries: {
+      balance: query(
+        byAccount,
+        (db, account) => db.get<{ balance: number }>(select, account)?.balance,
+      ),
+    },
+  });
+}
+
+async function postgresBank({ library, urls = [] }: Opening): Promise<Bank> {
+  const { Pool } = createRequire(join(library, 'package.json'))('pg') as Pg;
+  const pool = new Pool({ connectionString: urls[0], max: 64, idleTimeoutMillis: 0 });
+  await pool.query(schema);
+  const pay = `WITH debited AS (
+      UPDATE accounts SET balance = balance - $3 WHERE account = $1 AND balance >= $3 RETURNING account)
+    INSERT INTO payments SELECT account, $2, $3 FROM debited`;
+  const select = 'SELECT balance FROM accounts WHERE account = $1';
+  return {
+    open: (account) =>
+      pool.query({ text: 'INSERT INTO accounts VALUES ($1, $2)', values: [account, credit] }),
+    pay: async ({ account, id, amount }) =>
+      (await pool.query({ name: 'pay', text: pay, values: [account, id, amount] })).rowCount === 1,
+    balance: async (account) =>
+      (await pool.query({ name: 'balance', text: select, values: [account] })).rows[0]?.balance,
+  };
+}
