@@ -32,7 +32,7 @@ const sessionMsMax = 120_000;
 const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 
 for (const [file, subject] of [
-  ['start/run-the-server', 'a first cluster'],
+  ['server/run-the-server', 'a first cluster'],
   ['operate/security', 'a secure cluster'],
   ['operate/members', 'growing, replacing and moving'],
   ['operate/partitions', 'splitting and merging'],

@@ -30,7 +30,6 @@ import { quickStart } from './support/quick-start.ts';
 
 /** The programs of the guides import the built package, and its command must be the same copy. */
 const builtEntry = path.join(import.meta.dirname, '../dist/server/main.js');
-const pages = [...guides, 'docs/reference/client.md', 'docs/reference/transactions.md'];
 
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
@@ -62,7 +61,7 @@ test('every example of the guides is run', () => {
   assert.deepEqual(idle, filesWithTest.toSorted());
 });
 
-for (const guide of pages) {
+for (const guide of guides) {
   for (const [at, program] of programsOf(fencesOf(read(guide))).entries()) {
     test(`program ${at + 1} of ${guide} runs, and prints what the page says (slow)`, async (t) => {
       await inDirectory(async (directory) => {

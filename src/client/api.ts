@@ -69,7 +69,7 @@ export interface WriteOptions extends CallOptions {
 /** A put replaces the lifetime of its key: without these two, the key lives until it is deleted. */
 export interface PutOptions extends WriteOptions {
   /**
-   * Milliseconds after which the key [expires](docs/reference/http-api.md#expiry-and-leases): 1 to
+   * Milliseconds after which the key [expires](docs/server/http-api.md#expiry-and-leases): 1 to
    * ten years.
    */
   readonly ttlMs?: number | undefined;
@@ -299,7 +299,7 @@ export interface Client extends SharedRecipes, ListMethods, RemoteSubscriptions 
   list(options?: ListOptions & { readonly values?: boolean }): AsyncGenerator<ListedKey, void>;
   /** Deletes keys in steps, not at one moment. After an error it may be called again. */
   deleteRange(options: DeleteRangeOptions): Promise<{ readonly deleted: number }>;
-  /** The keys with their values as [JSON lines](docs/reference/ranges.md), each with its `\n`. */
+  /** The keys with their values as [JSON lines](docs/server/ranges.md), each with its `\n`. */
   export(options?: ListOptions): AsyncGenerator<string, void>;
   /**
    * Writes the keys of an export over those that exist.
@@ -314,7 +314,7 @@ export interface Client extends SharedRecipes, ListMethods, RemoteSubscriptions 
    * @throws REVISION_GONE the changes that it needs are no longer kept; never with `list`
    */
   watch(options?: WatchOptions): AsyncGenerator<WatchEvent, void>;
-  /** Grants a [lease](docs/reference/http-api.md#leases), to which `put` attaches keys. */
+  /** Grants a [lease](docs/server/http-api.md#leases), to which `put` attaches keys. */
   lease(options?: KeyLeaseOptions): Promise<KeyLease>;
   /** The status of the first node that answers. */
   status(options?: CallOptions): Promise<ServerStatus>;

@@ -7,10 +7,8 @@ import { operatorRoutes } from '../http/operators/routes.ts';
 import { serverGroups } from './api.ts';
 
 test('the reference lists every route of the HTTP API, and no other', () => {
-  const page = ['http-api', 'http-recipes']
-    .map((name) =>
-      readFileSync(new URL(`../../docs/reference/${name}.md`, import.meta.url), 'utf8'),
-    )
+  const page = ['reference/http-api', 'reference/http-recipes', 'server/http-api']
+    .map((name) => readFileSync(new URL(`../../docs/${name}.md`, import.meta.url), 'utf8'))
     .join('');
   const listed = [...page.matchAll(/^\| \[`([A-Z]+ [^`]+)`\]/gm)].map(([, request]) => request);
   assert.deepEqual(

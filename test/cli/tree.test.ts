@@ -59,7 +59,9 @@ test('the help of every command has examples of it, which parse (slow)', async (
 });
 
 test('every command has one line under a heading of the help, and is in the reference', () => {
-  const page = readFileSync(new URL('../../docs/reference/cli.md', import.meta.url), 'utf8');
+  const page = ['reference', 'server']
+    .map((part) => readFileSync(new URL(`../../docs/${part}/cli.md`, import.meta.url), 'utf8'))
+    .join('');
   for (const command of program.commands) {
     assert.notEqual(command.helpGroup(), '', command.name());
     assert.match(command.summary(), /^[a-z].{5,56}$/);

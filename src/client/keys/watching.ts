@@ -1,4 +1,4 @@
-// A watch that outlives its connections (docs/reference/http-api.md#get-v1watch). It passes a
+// A watch that outlives its connections (docs/server/http-api.md#get-v1watch). It passes a
 // change on only when it has a revision that includes it, and continues from there on any node: so
 // none is missed or repeated.
 

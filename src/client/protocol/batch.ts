@@ -1,5 +1,5 @@
 // The JSON of `POST /v1/kv`, as the client and the server know it: many operations on keys in one
-// request, each with its own outcome. The contract is docs/reference/http-api.md.
+// request, each with its own outcome. The contract is docs/server/http-api.md.
 
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Expiry, GetOptions, Version, Written } from '../api.ts';

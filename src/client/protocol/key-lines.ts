@@ -1,7 +1,7 @@
 // Keys as JSON lines: what an export writes, and what an import reads, in the client and in the
 // server. An import also reads a JSON array of such objects, and what `etcdctl get -w json` prints.
 // A file may have passed through an editor or a shell of any system. The contract is
-// docs/reference/ranges.md.
+// docs/server/ranges.md.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';

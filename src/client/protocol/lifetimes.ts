@@ -1,5 +1,5 @@
 // The limits of keys that expire and of leases, as the client and the server know them. The
-// contract is docs/reference/http-api.md#expiry-and-leases.
+// contract is docs/server/http-api.md#expiry-and-leases.
 
 import type { TestRule } from '../../base/option-table.ts';
 import type { Expiry } from '../api.ts';

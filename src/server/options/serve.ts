@@ -1,6 +1,6 @@
 // The options of `kommander serve`. Each is one row of the table below, from which its flag, its
-// `KOMMANDER_*` variable, its key in the file of options, its check, its type, its help and its row
-// in docs/reference/cli.md are made.
+// `KOMMANDER_*` variable, its key in the file of options, its check, its type, its help and its
+// mention in docs/reference/cli.md are made.
 //
 // To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and
 // a default. Read it where it is needed as `options.NAME`, and run `npm run docs`.

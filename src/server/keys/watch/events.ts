@@ -1,4 +1,4 @@
-// The text of server-sent events (docs/reference/http-api.md#get-v1watch). Keys and values appear
+// The text of server-sent events (docs/server/http-api.md#get-v1watch). Keys and values appear
 // only inside one line of JSON, so they cannot end an event or control a terminal.
 
 import { isUtf8 } from 'node:buffer';
