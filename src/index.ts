@@ -9,13 +9,8 @@ export {
   FreeKommanderError as KommanderError,
   isKommanderError,
 } from './base/errors.ts';
-export { findingsMetric } from './node/api/metrics/collecting.ts';
+export * from './deprecated.ts';
 export { hashOfKey } from './node/api/routing/route.ts';
-export {
-  type CrashReport as EvidenceBundle,
-  type CrashReportFailure as EvidenceFailure,
-  parseCrashReport as parseEvidence,
-} from './node/replica/crash-reports/crash-report-file.ts';
 export type { BackupStatus } from './node/shared/api/backup.ts';
 export type {
   BalanceReport,
@@ -128,12 +123,11 @@ export type {
   WayBack,
 } from './node/shared/api/upgrade.ts';
 export type { MachineVersions, VersionObstacle } from './node/shared/api/versions.ts';
-export {
-  type BackupLog,
-  type BackupManifest,
-  type BackupPartition,
-  type BackupState,
-  backupFailure,
+export type {
+  BackupLog,
+  BackupManifest,
+  BackupPartition,
+  BackupState,
 } from './node/shared/formats/backup.ts';
 export { saveBackup } from './offline/backup/directory.ts';
 export {
@@ -141,49 +135,12 @@ export {
   type RestoreResult,
   restoreBackup,
 } from './offline/backup/restore.ts';
-export {
-  type BaseFacts,
-  describeBase,
-  describeEntry,
-  describeFacts,
-  type EntryFacts,
-  type NodeFacts,
-} from './offline/inspection.ts';
-export {
-  type CrashReportOutcome as EvidenceOutcome,
-  type CrashReportRound as EvidenceRound,
-  type CrashReportStep as EvidenceStep,
-  replayCrashReport as replayEvidence,
-} from './offline/replay.ts';
-export { skipEntry } from './offline/skipping.ts';
 export type { Authenticate, Authorize, CallCredentials, ClientCall } from './ports/authenticate.ts';
-export type { BackupOptions, BackupStore } from './ports/backup-store.ts';
-export type {
-  ChangeMembershipCall,
-  Consistency,
-  MemberFacts,
-  MembershipChange,
-  MembershipResult,
-  NodeCalls,
-  ProposeAnswer,
-  ProposeCall,
-  ReadAnswer,
-  ReadCall,
-} from './ports/calls.ts';
-export type { Clock, HybridClock, Timer, Timestamp } from './ports/clock.ts';
-export type { DiscoveredNode, Discovery, DiscoveryContext } from './ports/discovery.ts';
-export type { MemoryGauge, MemoryNeeds, MemoryReading } from './ports/memory-gauge.ts';
+export type { BackupOptions } from './ports/backup-store.ts';
+export type { Consistency } from './ports/calls.ts';
+export type { Clock, Timer, Timestamp } from './ports/clock.ts';
+export type { Discovery } from './ports/discovery.ts';
 export type { ObservedEvent, Observer } from './ports/observer.ts';
-export { type Blueprint, portable } from './ports/portable.ts';
-export { decodeRun, encodeRuns } from './ports/run.ts';
-export { type Agenda, type ServiceStep, serviceStepOf } from './ports/service-steps.ts';
-export type {
-  SnapshotFacts,
-  SnapshotReader,
-  SnapshotStore,
-  SnapshotWriter,
-  StoredSnapshot,
-} from './ports/snapshot-store.ts';
 export type {
   Codec,
   CommittedEntry,
@@ -195,40 +152,9 @@ export type {
   SnapshotData,
   StateMachine,
 } from './ports/state-machine.ts';
-export type {
-  Endpoint,
-  Frame,
-  FrameItem,
-  NodeId,
-  NodeIdentity,
-  Transport,
-  TransportContext,
-} from './ports/transport.ts';
-export { Lane } from './ports/transport.ts';
-export type {
-  DiskSpace,
-  LogBase,
-  PartitionId,
-  PartitionWrite,
-  ReadRange,
-  StoredPartition,
-  UnreadableEnd,
-  Wal,
-  WalBatch,
-  WalContents,
-  WalStats,
-} from './ports/wal.ts';
-export {
-  type ConfState,
-  type Entry,
-  type HardState,
-  type LogIndex,
-  type PeerMessage,
-  payloadOf,
-  type Role,
-  type Term,
-  type TermRun,
-} from './raft/types.ts';
+export type { Endpoint, NodeId, Transport } from './ports/transport.ts';
+export type { DiskSpace, PartitionId, Wal, WalStats } from './ports/wal.ts';
+export type { ConfState, LogIndex, Role, Term } from './raft/types.ts';
 export {
   type DerivedOptions,
   type NodeMain,
@@ -251,11 +177,7 @@ export {
   type Refusal,
 } from './typed/commands/operations.ts';
 export { type Schema, unchecked } from './typed/commands/schema.ts';
-export type {
-  CommandEntry,
-  JournalBounds,
-  MachineDefinition,
-  PublicCall,
-} from './typed/definition.ts';
-export { defineMachine, type Machine, type TypedMachine } from './typed/machine.ts';
+export type { CommandEntry, JournalBounds, PublicCall } from './typed/definition.ts';
+// oxlint-disable-next-line typescript/no-deprecated -- Only one of its overloads is.
+export { defineMachine, type TypedMachine } from './typed/machine.ts';
 export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';

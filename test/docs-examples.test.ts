@@ -2,8 +2,8 @@
 // where it is written without types: readers paste it into either. Only a whole file of JavaScript
 // is checked as that. It is one run of the compiler. Fences ```ts run make up the programs of their
 // page; any other fence is one of its own, which may presume what its page has introduced in words.
-// Which of them run, and what they print, is the matter of docs-programs.test.ts. It uses the built
-// package: `npm test` builds first.
+// So is each `@example` of a comment. Which of them run, and what they print, is the matter of
+// docs-programs.test.ts. It uses the built package: `npm test` builds first.
 // Slow: it runs the compiler.
 
 import assert from 'node:assert/strict';
@@ -47,6 +47,36 @@ declare global {
 }
 `;
 
+/** What the examples in comments presume. */
+const aroundComments = `
+import { command, defineMachine, openNode, query } from 'kommander';
+import { createClient } from 'kommander/client';
+import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
+import { z } from 'zod';
+declare const recipes: Recipes;
+declare const token: string;
+const wallets = defineMachine({
+  initial: () => new Map<string, number>(),
+  commands: {
+    deposit: command({ input: z.object({ id: z.string(), cents: z.int() }), public: true }, () => {}),
+  },
+  queries: { balance: query({ input: z.string() }, (state, id) => state.get(id)) },
+});
+`;
+
+/** Each is named after the declaration that follows its comment. */
+const inComments: readonly Example[] = globSync('src/**/*.ts', { cwd: root }).flatMap((file) =>
+  [
+    ...read(file).matchAll(
+      /\* @example\n(.*?)^ *\*(?:\/| @.*?\*\/)\s*(?:export function )?(\w+)/gms,
+    ),
+  ].map(([, lines = '', name = '']) => ({
+    name: `comments/${file.replaceAll(/\W/g, '-')}/${name}`,
+    language: 'ts',
+    text: `${aroundComments}{\n${lines.replaceAll(/^ *\*/gm, '')}}`,
+  })),
+);
+
 const pages = ['*.md', '{docs,examples}/**/*.md'].flatMap((pattern) =>
   globSync(pattern, { cwd: root }).sort(),
 );
@@ -87,7 +117,7 @@ test('every example of the documentation compiles', async () => {
       await writeFile(path.join(folder, 'presumed.ts'), presumed);
       await writeFile(path.join(folder, 'tsconfig.json'), JSON.stringify(projectOf(language)));
     }
-    for (const { name, language, text } of examples) {
+    for (const { name, language, text } of [...examples, ...inComments]) {
       // A file without imports or exports would share its names with all others.
       const file = path.join(directory, language, `${name}.${language}`);
       await mkdir(path.dirname(file), { recursive: true });
@@ -96,6 +126,16 @@ test('every example of the documentation compiles', async () => {
     await cp(path.join(root, 'examples'), path.join(directory, 'ts/examples'), { recursive: true });
     assert.equal(complaintsOfCompiler(directory, ['-b', 'ts', 'js']), '');
   });
+});
+
+test('what a beginner calls first, and each recipe, has an example in its comment', () => {
+  const names = new Set(inComments.map(({ name }) => path.basename(name)));
+  const first = 'openNode defineMachine command query service subscribe setMembers createClient';
+  const recipes = 'openRecipes schedule queue lock election leaderTask map sequence';
+  assert.deepEqual(
+    `${first} ${recipes}`.split(' ').filter((name) => !names.has(name)),
+    [],
+  );
 });
 
 test('no example uses what the oldest supported Node.js cannot parse', () => {

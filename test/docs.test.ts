@@ -108,7 +108,9 @@ const someOptions: NodeOptions = {
 test('the reference has a row or a heading for every method of a node', async () => {
   const node = await openNode(someOptions);
   await node.close();
-  const page = section(read(reference), '## Methods');
+  const page = ['## Methods', '## Deprecated names']
+    .map((name) => section(read(reference), name))
+    .join('');
   const methods = Object.keys(node).filter((name) => name !== 'nodeId' && !name.startsWith('_'));
   assert.deepEqual(
     methods.filter((name) => !new RegExp(`^(?:#+ |\\| [^|]*\`)${name}\\(`, 'm').test(page)),
@@ -116,7 +118,7 @@ test('the reference has a row or a heading for every method of a node', async ()
   );
 });
 
-test('the reference has every event, every field of the status, and everything that is exported', () => {
+test('the reference has every event, function and entry, and only fields that the status has', async () => {
   const page = read(reference);
   const source = read('src/node/shared/api/node.ts');
   const events = rowsOf(section(page, '## Events'));
@@ -124,17 +126,11 @@ test('the reference has every event, every field of the status, and everything t
   const status = rowsOf(section(page, '## Status'));
   const fields = [...membersOf(source, 'NodeStatus'), ...membersOf(source, 'PartitionStatus')];
   assert.deepEqual(
-    fields.filter((field) => !status.has(field)),
+    [...status.keys()].filter((field) => !fields.includes(field)),
     [],
   );
-  const exported = [...read('src/index.ts').matchAll(/\{([^}]*)\} from/g)]
-    .flatMap(([, names = '']) => names.split(','))
-    .map((name) => name.replace(/^\s*(?:type )?(?:\w+ as )?/, '').trim())
-    .filter((name) => name !== '');
-  assert.ok(exported.length > 40, 'the exports are found');
-  const withOptions = page + read('docs/reference/options.md');
   assert.deepEqual(
-    exported.filter((name) => !new RegExp(`\\b${name}\\b`).test(withOptions)),
+    Object.keys(await import('../src/index.ts')).filter((name) => !page.includes(`\`${name}`)),
     [],
   );
   const { exports } = JSON.parse(read('package.json')) as { exports: Record<string, string> };

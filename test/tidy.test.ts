@@ -131,7 +131,10 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'transport',
     'node',
   ],
-  index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'start'],
+  index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'start', 'deprecated'],
+  deprecated: ['adapters', 'tools', 'typed', 'node', 'offline', 'ports', 'raft/types'],
+  adapters: ['ports', 'raft/types'],
+  tools: ['node', 'offline', 'ports'],
   recipes: [
     'index',
     'base/errors',
@@ -393,7 +396,7 @@ function isIndex(file: string): boolean {
   return file.endsWith('/index.ts') && publicEntries.includes(file.slice(4, -3));
 }
 
-/** The folder of `src/` that a file belongs to; `index` for the files of `src/` itself. */
+/** The folder of `src/` that a file belongs to; a file of `src/` itself is its own. */
 function folderOf(file: SourceFile): string {
   if (file.path.startsWith('src/recipes/http/')) return 'recipes/http';
   const [, folder = '', rest] = file.path.split('/');

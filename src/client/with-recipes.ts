@@ -14,7 +14,13 @@ export type { RemoteItem } from './services/stream-api.ts';
 export { createToken, type TokenOptions } from './services/tokens.ts';
 
 /**
- * A client of the cluster at `urls`. Keep it: it learns where the leaders are.
+ * A client for a program that runs no node, in Node.js or a browser. `urls` are the HTTP ports of
+ * the nodes. Create one and keep it: it learns where the leaders are.
+ *
+ * @example
+ * const client = createClient({ urls: ['http://127.0.0.1:7101'], token });
+ * const service = client.service<typeof wallets>('wallets');
+ * await service.deposit({ id: 'ada', cents: 500 });
  * @throws INVALID_OPTION
  */
 export function createClient(options: ClientOptions): Client {

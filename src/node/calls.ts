@@ -59,6 +59,7 @@ export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
       return leader;
     },
     changeMembership: ({ partitionId, changes, signal }) =>
+      // oxlint-disable-next-line typescript/no-deprecated -- This call promises exactly one step.
       node.changeMembership(partitionId, changes, signal === undefined ? {} : { signal }),
   };
 }

@@ -1,8 +1,8 @@
 // What the command line can do without a node of its own: inspect, convert and repair a closed
 // store (`stores`, `repair`), form a new cluster from survivors (`recovery`), and look at a
 // directory and at other nodes before a start. The server imports only this file. What users may
-// call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts, which must not
-// load the engines.
+// call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts and src/tools.ts,
+// which must not load the engines.
 
 export { timeOf, understoodText } from '../backup/times.ts';
 export type {

@@ -16,7 +16,7 @@ export type { LeaderTask, LeaderTaskOptions, Task } from './node/leader-task.ts'
 export { openRecipes, type Recipes, type RecipesOptions } from './recipes.ts';
 export type * from './shared-types.ts';
 
-/** The state machine of a partition with recipes. A node that has it serves them at its port. */
+/** Keeps the recipes. Give it to `openNode` in `machines`, and then call `openRecipes`. */
 export const recipeMachine: typeof machine = Object.assign(machine, {
   _routes: async () => (await import('./http/group.ts')).recipeGroup,
 } satisfies MachineWithRoutes);

@@ -32,10 +32,23 @@ export interface RecipesOptions {
 
 /** The recipes of a client, and those that need a node. */
 export interface Recipes extends SharedRecipes, ListMethods, AsyncDisposable {
+  /**
+   * A map from text to JSON, which every node can read, write and watch.
+   *
+   * @example
+   * const limits = recipes.map<number>('limits');
+   * await limits.set('uploads', 10);
+   * for await (const { key, value } of limits.watch()) console.log(key, value);
+   */
   map<Value = unknown>(name: string): ReplicatedMap<Value>;
   /**
    * Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every
    * node.
+   *
+   * @example
+   * recipes.leaderTask('relay', async ({ signal }) => {
+   *   while (!signal.aborted) await fetch('https://relay.example/next', { signal });
+   * });
    */
   leaderTask(name: string, task: Task, options?: LeaderTaskOptions): LeaderTask;
   /** The names of all schedules, also of those that no process runs any more. */
@@ -49,9 +62,12 @@ export interface Recipes extends SharedRecipes, ListMethods, AsyncDisposable {
 }
 
 /**
- * Opens the recipes of a partition. Call it once on every node: leases expire only while a node
- * with a replica has them open.
+ * Opens the schedules, queues, locks, elections, maps and sequences of a cluster. Call it once on
+ * every node: leases expire only while a node with a replica has them open.
  *
+ * @example
+ * const node = await openNode({ data: './data', machines: { recipes: recipeMachine } });
+ * const recipes = openRecipes(node);
  * @throws INVALID_ARGUMENT the partition does not run `recipeMachine`; UNKNOWN_PARTITION,
  *   INVALID_OPTION
  */

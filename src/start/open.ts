@@ -16,23 +16,22 @@ import {
 } from './options.ts';
 
 /**
- * Opens a node that keeps everything in the directory `data`. Without `nodeId` it is a cluster of
- * one, for development. With `nodeId` and `members` or `join`, it is one node of a cluster.
+ * Starts a node that keeps everything in the directory `data`, and resolves when it has restored
+ * its state and listens. Without `nodeId`, the node is a cluster of one. For a cluster of several,
+ * add `nodeId`, `members` and `secret`.
  *
- * Resolves once the node has read its store, applied the entries that were already committed, and
- * started to listen. With `join` or `bootstrapExpect` and an empty store, it resolves once a
- * cluster has admitted it.
- *
- * @throws INVALID_OPTION, WAL_LOCKED, WAL_CORRUPT, WAL_VERSION, DISK_FULL, MISSING_DEPENDENCY,
- *   TRANSPORT_FAILED, APPLY_FAILED, NODE_REMOVED, THREAD_FAILED
- * @throws JOIN_TIMEOUT, NODE_ID_TAKEN, NODE_WIPED, WRONG_CLUSTER, MEMBERSHIP_REFUSED,
- *   NOT_AUTHENTICATED, PROTOCOL_VERSION it could not join
+ * @example
+ * const node = await openNode({ data: './data', machines: { wallets } });
+ * await node.service(wallets).deposit({ id: 'ada', cents: 500 });
+ * await node.close();
+ * @throws INVALID_OPTION, WAL_LOCKED, TRANSPORT_FAILED an option is wrong, or the directory or the
+ *   port is in use
+ * @throws JOIN_TIMEOUT, and [other errors](docs/reference/api.md#opennode) of the data or a join
  */
 export function openNode(options: StartOptions): Promise<KommanderNode>;
-/**
- * Opens a node whose options name its id, its address and its adapters. It needs no `data`, but the
- * type allows it: the compiler reports only the last overload, and should not blame `data` there.
- */
+// This form needs no `data`, but its type allows it: the compiler reports only the last overload,
+// and should not blame `data` there.
+/** Starts a node with a log store and a transport of your choice. */
 export function openNode(
   options: NodeOptions & Partial<DirectoryOptions> & ServingOptions,
 ): Promise<KommanderNode>;

@@ -36,7 +36,7 @@ export interface PublicCall {
   readonly key: string | undefined;
 }
 
-/** The argument of `defineMachine`. Its functions must be synchronous and deterministic. */
+/** The argument of `defineMachine` for a machine with one function for all its commands. */
 export interface MachineDefinition<State, Command, Result, Queries = unknown, Earlier = never>
   extends SharedDefinition<State, Command, Result, Earlier> {
   /** Changes `state` in place, on every replica, and returns what the caller gets. */
@@ -49,7 +49,7 @@ export interface MachineDefinition<State, Command, Result, Queries = unknown, Ea
 export interface SharedDefinition<State, Command, Result, Earlier> {
   /** Creates the state of an empty partition, which is an object. */
   readonly initial: () => State;
-  /** Counts the changes of what commands do. Default: 1. */
+  /** Raise it, and give `previous`, whenever you change what a command does. Default: 1. */
   readonly version?: number;
   /** The version before this one, for as long as a partition or a backup may be in it. */
   readonly previous?: { (): { readonly state: Earlier }; readonly definition: object };
@@ -60,11 +60,6 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
    * so a switch does not wait for a member that is down.
    */
   readonly builtIn?: boolean;
-  /**
-   * Only for those machines too: what a replica reports, in whichever version it is. After
-   * undefined, it is asked again only when its state has changed.
-   */
-  _health?(state: NoInfer<State>, nowMs: number): Health | undefined;
   /**
    * Makes this version's state of the previous one's, or changes that state in place. For a state
    * in SQLite, it may be SQL.
@@ -81,20 +76,32 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
     readonly input: unknown;
   }) => { readonly command: string; readonly input?: unknown } | 'cancel' | undefined;
   /**
-   * Instead of `split` and `merge`: the state is a Map, or has only Maps, and a command uses only
-   * the entries with its own key.
+   * Lets the state be split by key as it grows. The state must be a Map, or have only Maps, and a
+   * command may use only the entries with its own key. Otherwise, write `split` and `merge`.
    */
   readonly keyed?: boolean;
-  /** Refuses a command before it is written, by throwing or returning `false`. Cannot change it. */
+  /**
+   * For `apply`: refuses a command before it is written, by throwing or returning `false`.
+   *
+   * @deprecated Use `input` of `command`.
+   */
   readonly check?: (command: NoInfer<Command>) => unknown;
-  /** Whether a gRPC client may write this command, which has passed `check`. Default: never. */
+  /**
+   * For `apply`: whether a gRPC client may write this command, which has passed `check`.
+   *
+   * @deprecated Use `public` of `command`, and the HTTP port.
+   */
   readonly accepts?: (command: NoInfer<Command>) => boolean;
-  /** Whether a command adds no data, and so may be written while memory is full. Default: never. */
+  /**
+   * For `apply`: whether a command adds no data, and so may be written while memory is full.
+   *
+   * @deprecated Use `frees` of `command`.
+   */
   readonly frees?: (command: NoInfer<Command>) => boolean;
   /**
-   * What happens when `apply` throws, or an entry is not a command. With `reject` (default), the
-   * caller gets COMMAND_FAILED, the changes made so far stay, and the replicas go on. With `stop`,
-   * the replica stops with APPLY_FAILED.
+   * What happens when a command throws, or an entry is not a command. With `reject` (default), the
+   * caller gets COMMAND_FAILED, the changes made in memory so far stay, and the replicas go on.
+   * With `stop`, the replica stops with APPLY_FAILED.
    */
   readonly onError?: 'reject' | 'stop';
   /**
@@ -104,7 +111,11 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
   readonly split?: (state: State, keeps: (key: string | Uint8Array) => boolean) => NoInfer<State>;
   /** Adds the keys of `other` to `state`. `sourceIndex` is above all indexes `other` has seen. */
   readonly merge?: (state: State, other: State, sourceIndex: LogIndex) => void;
-  /** Encodes commands. The default is JSON, and refuses values that JSON would change. */
+  /**
+   * For `apply`: encodes commands. The default is JSON, and refuses values that JSON would change.
+   *
+   * @deprecated Use `commands`, whose inputs the library encodes.
+   */
   readonly codec?: Codec<Command>;
   /**
    * Encodes snapshots. The default supports primitives, plain objects, arrays, `Map`, `Set`, `Date`
@@ -123,6 +134,15 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
 
 /** A definition of either kind, as the library sees it once it is checked. */
 export interface AnyDefinition extends SharedDefinition<object, unknown, unknown, object> {
+  readonly check?: (command: unknown) => unknown;
+  readonly accepts?: (command: unknown) => boolean;
+  readonly frees?: (command: unknown) => boolean;
+  readonly codec?: Codec<unknown>;
+  /**
+   * Only with `builtIn`: what a replica reports, in whichever version it is. After undefined, it is
+   * asked again only when its state has changed.
+   */
+  _health?(state: object, nowMs: number): Health | undefined;
   readonly apply?: (
     state: object,
     command: unknown,

@@ -9,9 +9,10 @@ import { historyMsMax, lastReports, withPoint } from '../../src/dashboard/histor
 import { memoryFigures } from '../../src/dashboard/memory.ts';
 import { verdictOf } from '../../src/dashboard/verdict.ts';
 import { idRuns, sentence, shortId } from '../../src/dashboard/words.ts';
-import { backupFailure, type ClusterOverview, KommanderError } from '../../src/index.ts';
+import { type ClusterOverview, KommanderError } from '../../src/index.ts';
 import { addDuration, bucketBoundsMs } from '../../src/node/shared/telemetry/histogram.ts';
 import { newMeters } from '../../src/node/shared/telemetry/meters.ts';
+import { backupFailure } from '../../src/tools.ts';
 import { memoryWith, mib, withStates } from './states.ts';
 
 function nodeAfter(nodeId: string, uptimeMs: number, writesMs: readonly number[]) {

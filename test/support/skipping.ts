@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../src/base/errors.ts';
-import { skipEntry } from '../../src/index.ts';
+import { skipEntry } from '../../src/tools.ts';
 import type { NodeCluster } from './node-cluster.ts';
 
 export function stopOf(cluster: NodeCluster, nodeId: string): KommanderError | undefined {

@@ -1,7 +1,8 @@
 // A portable log store of a user's own. When its gate is shut, the next write blocks the thread,
 // and then ends it.
 
-import { portable, type Wal } from '../../src/index.ts';
+import { portable } from '../../src/adapters.ts';
+import type { Wal } from '../../src/index.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { blockUntil } from './machines.ts';
 

@@ -5,14 +5,14 @@ import { invalidArgument } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { writtenText } from '../../base/written-text.ts';
-import {
-  type EvidenceBundle,
-  type EvidenceOutcome,
-  type EvidenceRound,
-  parseEvidence,
-  replayEvidence,
-} from '../../index.ts';
 import { readWrittenBytes } from '../../net/index.ts';
+import {
+  type CrashReport,
+  type CrashReportOutcome,
+  type CrashReportRound,
+  parseCrashReport,
+  replayCrashReport,
+} from '../../tools.ts';
 import { print } from '../terminal/output.ts';
 import { linesText, oneLine } from '../terminal/table.ts';
 
@@ -29,7 +29,7 @@ export function runReplay(file: string, options: ReplayOptions): boolean {
   const from = firstNumber(options.from);
   const report = readReport(file);
   if (!options.json) print(heading(report));
-  const outcome = replayEvidence(report, (round) => {
+  const outcome = replayCrashReport(report, (round) => {
     if (lastNumber(round) < from) return;
     print(options.json ? jsonLines(round) : textOf(round));
   });
@@ -48,7 +48,7 @@ function firstNumber(text: string | undefined): number {
   });
 }
 
-function readReport(file: string): EvidenceBundle {
+function readReport(file: string): CrashReport {
   let text: string;
   try {
     text = writtenText(readWrittenBytes(file, reportBytesMax));
@@ -56,14 +56,14 @@ function readReport(file: string): EvidenceBundle {
     throw invalidArgument('FILE', `the file cannot be read: ${messageOf(error)}; check the path`);
   }
   // The checksum covers the line ends that the node wrote, which mail programs and editors change.
-  return parseEvidence(`${text.replaceAll('\r\n', '\n').trimEnd()}\n`);
+  return parseCrashReport(`${text.replaceAll('\r\n', '\n').trimEnd()}\n`);
 }
 
-function lastNumber({ number, times, steps }: EvidenceRound): number {
+function lastNumber({ number, times, steps }: CrashReportRound): number {
   return number + times * steps.length - 1;
 }
 
-function heading(report: EvidenceBundle): string {
+function heading(report: CrashReport): string {
   const { nodeId, partitionId, incarnation, clusterId, libraryVersion, failure, record } = report;
   const { begin, config } = record;
   const members = Object.entries(report.replicaIds).map(([name, id]) => `${name}=${id}`);
@@ -80,7 +80,7 @@ function heading(report: EvidenceBundle): string {
   return linesText([...lines, '']);
 }
 
-function textOf(round: EvidenceRound): string {
+function textOf(round: CrashReportRound): string {
   const { number, times, steps } = round;
   const lines = steps.flatMap(({ input, decisions }, position) => [
     `#${number + position} ${input}`,
@@ -94,7 +94,7 @@ function textOf(round: EvidenceRound): string {
   return linesText(lines);
 }
 
-function jsonLines({ number, times, steps }: EvidenceRound): string {
+function jsonLines({ number, times, steps }: CrashReportRound): string {
   return steps
     .map(
       ({ data }, position) => `${JSON.stringify({ number: number + position, times, ...data })}\n`,
@@ -102,17 +102,17 @@ function jsonLines({ number, times, steps }: EvidenceRound): string {
     .join('');
 }
 
-function jsonOutcome({ error, ...outcome }: EvidenceOutcome): string {
+function jsonOutcome({ error, ...outcome }: CrashReportOutcome): string {
   return `${JSON.stringify({ outcome: { ...outcome, error: error?.message } })}\n`;
 }
 
-function verdict({ failure }: EvidenceBundle, outcome: EvidenceOutcome): string {
+function verdict({ failure }: CrashReport, outcome: CrashReportOutcome): string {
   const { kind, error, inputCount, differences, end } = outcome;
   const facts = Object.entries(end).map(([name, fact]) => `${name} ${fact}`);
   const thrown = oneLine(`${error?.name}: ${error?.message}`);
   const recorded =
     failure === undefined ? 'no failure' : oneLine(`${failure.name}: ${failure.message}`);
-  const texts: Readonly<Record<EvidenceOutcome['kind'], string>> = {
+  const texts: Readonly<Record<CrashReportOutcome['kind'], string>> = {
     reproduced: `the failure occurred again at input #${inputCount}: ${thrown}`,
     clean: 'no failure was recorded, and none occurred',
     notReproduced:

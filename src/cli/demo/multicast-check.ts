@@ -2,9 +2,10 @@
 // wait for each other: two discoveries have to find each other.
 
 import { randomBytes } from 'node:crypto';
+import type { DiscoveryContext } from '../../adapters.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
-import type { Discovery, DiscoveryContext } from '../../index.ts';
+import type { Discovery } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 
 const interfaceAddress = '127.0.0.1';

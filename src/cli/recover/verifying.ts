@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { StatusJson } from '../../http/operators/json/status.ts';
-import { describeFacts, type PartitionId } from '../../index.ts';
+import type { PartitionId } from '../../index.ts';
 import {
   loadPlan,
   logsIn,
@@ -16,6 +16,7 @@ import {
   type StoreSurvey,
   withClosedStore,
 } from '../../offline/index.ts';
+import { describeFacts } from '../../tools.ts';
 import { jsonOf } from '../remote/requests.ts';
 import { type Target, targetAt, targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';

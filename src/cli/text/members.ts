@@ -1,8 +1,8 @@
 // The members of a cluster on a terminal: who has which role in which partition, and the steps to
 // other roles.
 
+import type { MembershipChange } from '../../adapters.ts';
 import type { MembersJson, StepsJson } from '../../http/operators/json/members.ts';
-import type { MembershipChange } from '../../index.ts';
 import { alignedLines } from '../terminal/table.ts';
 
 /**

@@ -1,14 +1,9 @@
 // The output of `kommander wal inspect` and `kommander wal verify` for a closed store. Neither
 // writes to it.
 
+import type { Entry } from '../../adapters.ts';
 import { KommanderError } from '../../base/errors.ts';
-import {
-  describeEntry,
-  type Entry,
-  formatTimestamp,
-  type LogIndex,
-  type PartitionId,
-} from '../../index.ts';
+import { formatTimestamp, type LogIndex, type PartitionId } from '../../index.ts';
 import type {
   ClosedStore,
   StoreDamage,
@@ -16,6 +11,7 @@ import type {
   SurveyedPartition,
   WalReport,
 } from '../../offline/index.ts';
+import { describeEntry } from '../../tools.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 
 /** Maximum size of an entry's data in the output. */

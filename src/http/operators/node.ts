@@ -51,6 +51,7 @@ export async function changeMembers(served: Served, context: RouteContext): Prom
     ({ kind, node }) => ({ kind, nodeId: node }) as MembershipChange,
   );
   const { signal } = context;
+  // oxlint-disable-next-line typescript/no-deprecated -- This route promises exactly one step.
   const changed = await served.node.changeMembership(partition, changes, { forward, signal });
   return jsonAnswer(200, { partition, ...changed });
 }

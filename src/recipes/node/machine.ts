@@ -2,6 +2,7 @@
 // versions share one table of operations. Version 1 writes only what 0.2.0 reads, and version 2,
 // which has the log's time and timers, only what 0.3.0 reads. A partition stays in a version until
 // somebody calls an operation of a later one.
+// oxlint-disable typescript/no-deprecated -- Released logs have entries for `apply`.
 
 import {
   type CommandContext,
@@ -156,7 +157,8 @@ function laterVersion(
     migrate,
     apply,
     commands: { fire: (state, call: OperationCall, log) => apply(state, call, log.entry, log) },
-    _health: healthOf,
+    // The public type of a definition does not offer this field.
+    ...({ _health: healthOf } as object),
   }) as unknown as RecipeMachine;
 }
 

@@ -4,8 +4,8 @@ import {
   type Clock,
   isKommanderError,
   type KommanderNode,
-  type Machine,
   type PartitionId,
+  type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
 import type { Context, Link, RecipeWriteOptions } from '../calls/context.ts';
@@ -84,7 +84,7 @@ export function linkOf(
 /** @throws INVALID_ARGUMENT, UNKNOWN_PARTITION */
 export function partitionOf(
   node: KommanderNode,
-  machine: Machine<State, OperationCall, unknown, Queries>,
+  machine: TypedMachine<State, OperationCall, unknown, Queries>,
   partitionId: PartitionId | undefined,
 ): NodeLink['partition'] {
   if (partitionId !== undefined) return node.partition(partitionId, machine);

@@ -49,6 +49,11 @@ export interface Schedule extends AsyncDisposable {
 export interface ScheduleMethods {
   /**
    * Runs `task` at the due times of `cron`, each time in one of the processes that make this call.
+   *
+   * @example
+   * recipes.schedule('report', '0 6 * * MON-FRI', async ({ dueMs, signal }) => {
+   *   await fetch(`https://reports.example/${dueMs}`, { method: 'PUT', signal });
+   * });
    * @throws INVALID_ARGUMENT, NODE_CLOSED
    */
   schedule(name: string, cron: string, task: ScheduledTask, options?: ScheduleOptions): Schedule;

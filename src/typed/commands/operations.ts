@@ -140,9 +140,21 @@ const commandTable: OptionTable<CommandOptions> = {
 const queryTable: OptionTable<QueryOptions> = { ...inputTable, combine: aSynchronousFunction };
 
 /**
- * Defines a command. `run` changes the state in place on every replica, so it must be synchronous
- * and deterministic.
+ * Defines a command, which changes the state in place. It runs on every replica, so it must be
+ * synchronous, and take time and random numbers from its `context`. Refuse before you change
+ * anything.
  *
+ * @example
+ * const Withdrawal = z.object({ id: z.string(), cents: z.int().positive() });
+ * const withdraw = command(
+ *   { input: Withdrawal, key: ({ id }) => id },
+ *   (state: Map<string, number>, { id, cents }, context) => {
+ *     const balance = state.get(id) ?? 0;
+ *     if (balance < cents) return context.refuse('TOO_LITTLE', { balance });
+ *     state.set(id, balance - cents);
+ *     return balance - cents;
+ *   },
+ * );
  * @throws INVALID_OPTION
  */
 export function command<
@@ -160,7 +172,17 @@ export function command<
   return withOptions(run, options);
 }
 
-/** Defines a query. `read` must not change the state. @throws INVALID_OPTION */
+/**
+ * Defines a query, which reads the state and must not change it. By default, it sees every command
+ * that has returned before, on any node.
+ *
+ * @example
+ * const balance = query(
+ *   { input: z.string(), key: (id) => id },
+ *   (state: Map<string, number>, id) => state.get(id) ?? 0,
+ * );
+ * @throws INVALID_OPTION
+ */
 export function query<
   State,
   Part,

@@ -169,6 +169,8 @@ export interface EventMethods {
    * The events of all partitions of a service, in order for each key, and new ones as they commit.
    * It begins when the first item is asked for, and reads only as fast as it is consumed.
    *
+   * @example
+   * for await (const item of node.subscribe(wallets)) console.log(item);
    * @throws CURSOR_GONE the next records are dropped, or the cursor is from another history
    * @throws TOO_MANY_CONSUMERS, INVALID_OPTION, INVALID_ARGUMENT, ABORTED, NODE_CLOSED
    * @throws NO_LEADER, or another error that has lasted for `timeoutMs`

@@ -61,7 +61,10 @@ export interface ClusterMember {
 export interface SetMembersOptions extends WaitOptions {
   /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
   readonly timeoutMs?: number;
-  /** The partitions to change. Default: all, the system partition 0 included. */
+  /**
+   * The partitions to change, which get exactly these roles. Default: all, up to 8 at a time, and
+   * they keep their placements. Partition 0 comes last, or first if there are placements.
+   */
   readonly partitions?: readonly PartitionId[];
   /** Changes nothing, and returns the steps that would be made. */
   readonly plan?: boolean;
@@ -256,6 +259,10 @@ export type NodeListeners = {
   readonly [Name in keyof NodeEvents]?: (event: NodeEvents[Name]) => void;
 };
 
+/**
+ * A running node. Most programs need only `service`, `subscribe` and `close`; `status`, `explain`
+ * and `setMembers` operate the cluster. The methods that take a partition's id are the low level.
+ */
 export interface KommanderNode
   extends AsyncDisposable,
     FeedMethods,
@@ -272,11 +279,10 @@ export interface KommanderNode
   readonly nodeId: NodeId;
   /** The node's port, if it was opened with the option `http`. */
   readonly http?: NodeHttp;
-  /** For the port, which serves stored entries to the repair of another node. @internal */
-  readonly _readLog?: Wal['read'];
 
   /**
-   * Replicates entries that take effect only when their ticket is committed.
+   * Low level, like all forms of `replicate`: a service is called through `service`. Replicates
+   * entries that take effect only when their ticket is committed.
    *
    * @throws TOO_MANY_TICKETS, and the errors of any other write
    */
@@ -359,7 +365,7 @@ export interface KommanderNode
   waitForLeader(partitionId: PartitionId, options?: WaitOptions): Promise<NodeId>;
 
   /**
-   * Resolves when the local state machine may be read with the requested consistency.
+   * Low level: resolves when the local state machine may be read with the requested consistency.
    *
    * @throws READ_TIMEOUT, NO_LEADER, NOT_LEADER, QUEUE_FULL, ABORTED, UNKNOWN_PARTITION,
    *   NODE_CLOSED
@@ -375,12 +381,10 @@ export interface KommanderNode
   transferLeadership(partitionId: PartitionId, to: NodeId, options?: WaitOptions): Promise<void>;
 
   /**
-   * Changes which nodes of the cluster have replicas of a partition: voters, learners (they receive
-   * the log but do not vote), or none. Several changes form one step (joint consensus): until it is
-   * complete, every decision needs a majority of the old and of the new voters. Any node with a
-   * replica accepts the call and forwards it to the leader like a write. Resolves when only the new
-   * voters decide and this node has applied the change.
+   * Changes the voters and learners of a partition in one step of joint consensus, and resolves
+   * when only the new voters decide and this node has applied the change. It needs a replica here.
    *
+   * @deprecated Use `setMembers` with the option `partitions`.
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE nothing was changed; correct the call
    * @throws NOT_LEADER, NO_LEADER, NO_REPLICA, MEMBERSHIP_REFUSED, DISK_FULL, QUEUE_FULL,
    *   PROPOSAL_DROPPED, PROPOSAL_LOST nothing was changed; retry
@@ -393,16 +397,12 @@ export interface KommanderNode
     options?: ReplicateOptions,
   ): Promise<MembershipResult>;
   /**
-   * Gives the partitions the wanted members, for example `{ a: 'voter', b: 'learner', c: 'none' }`.
-   * A node that is not named keeps its role in each partition; `removed` takes a node out of the
-   * cluster for good. A list instead names all nodes that stay, and the others are removed.
+   * Changes the members of the cluster. A node that is not named keeps its roles, and `removed`
+   * takes one out for good. A list instead names all nodes that stay: **the others are removed**.
+   * Start new nodes with `join` first. After an interruption, repeat the call on any node.
    *
-   * A new voter is a learner until it has caught up. One step then gives it its vote and removes
-   * the voter that it replaces. A call for all partitions keeps their placements. Any node accepts
-   * the call, with or without replicas. After an interruption, repeat the call: it continues from
-   * where the partitions are, and waits for any change that somebody else has begun. Up to 8
-   * partitions are changed at a time. Partition 0 comes last, or first if there are placements.
-   *
+   * @example
+   * await node.setMembers({ c: 'removed', d: 'voter' });
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION nothing was changed; correct the call
    * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of
    *   its new voters is not reachable, or a node runs an earlier version
@@ -454,7 +454,8 @@ export interface KommanderNode
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
 
   /**
-   * A typed handle for the one partition of a machine. Its calls wait until the partition exists.
+   * Low level: a handle with tickets and log entries for the one partition of a machine. Its calls
+   * wait until the partition exists. To call commands and queries, use `service`.
    *
    * @throws INVALID_ARGUMENT this node was not given the machine, or it has several partitions
    */
@@ -484,7 +485,7 @@ export interface KommanderNode
    */
   route(key: string | Uint8Array, machine: MachineFactory): Route;
   route(key: string | Uint8Array): Route;
-  /** Like `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
+  /** Low level: like `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
   query(
     partitionId: PartitionId,
     request: Uint8Array,
@@ -506,4 +507,10 @@ export interface KommanderNode
    * resources. Idempotent.
    */
   close(): Promise<void>;
+}
+
+/** A node as the library makes it. The public type leaves out what editors should not offer. */
+export interface OwnNode extends KommanderNode {
+  /** For the port, which serves stored entries to the repair of another node. */
+  readonly _readLog?: Wal['read'];
 }

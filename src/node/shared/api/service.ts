@@ -23,7 +23,7 @@ export interface CommandMethod<Command> {
    * @throws COMMAND_REFUSED the command has called `refuse`
    * @throws COMMAND_FAILED the command has thrown
    * @throws MACHINE_VERSION the partition does not run a version with this command yet
-   * @throws as `replicate`
+   * @throws any other error says by `mayHaveCommitted` whether the command may have run
    */
   (...given: Arguments<Command, CallOptions>): Promise<ResultOf<Command>>;
   /** The same, but a refusal is a result and not an error. */
@@ -64,8 +64,13 @@ export type ServiceHandle<
 
 export interface ServiceMethods {
   /**
-   * The commands and queries of a service, as methods.
+   * The commands and queries of a service, as methods. They work on every node, and a command takes
+   * effect once, even if a node fails meanwhile.
    *
+   * @example
+   * const service = node.service(wallets);
+   * await service.deposit({ id: 'ada', cents: 500 });
+   * console.log(await service.balance('ada'));
    * @throws INVALID_ARGUMENT this node was not given the machine, or it has no `commands`
    */
   service<Service extends { readonly commands: unknown; readonly queries: unknown }>(

@@ -15,7 +15,8 @@ import {
   standstillMsMax,
 } from '../../../base/log-time.ts';
 import { leaseIdLength } from '../../../client/protocol/lifetimes.ts';
-import { type Agenda, type KeyRange, type Timestamp, timestampWallMs } from '../../../index.ts';
+import { type KeyRange, type Timestamp, timestampWallMs } from '../../../index.ts';
+import type { Agenda } from '../../../tools.ts';
 import type { Lifetime } from './command.ts';
 import type { Expiry, LeaseState, StoredValue } from './stored-value.ts';
 import { KeyTable, storedOf } from './table/key-table.ts';

@@ -6,17 +6,16 @@
 import { assert } from '../../../base/assert.ts';
 import { decode, encode, encodeShared, flag } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import {
-  type Agenda,
-  type CommittedEntry,
-  type KeyRange,
-  type LogIndex,
-  type MemoryUse,
-  type SnapshotBytes,
-  type SnapshotData,
-  type StateMachine,
-  serviceStepOf,
+import type {
+  CommittedEntry,
+  KeyRange,
+  LogIndex,
+  MemoryUse,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
 } from '../../../index.ts';
+import { type Agenda, serviceStepOf } from '../../../tools.ts';
 import {
   commandEntryType,
   decodeCommand,
