@@ -3,7 +3,7 @@
 // requests and answers pending ones before the node hands leadership over.
 
 import { must } from '../base/assert.ts';
-import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { KommanderNode, OwnNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { nodeOptionTable } from '../node/shared/options.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -52,7 +52,7 @@ export async function openBehindPort<Given>(
     node,
     catchUp,
     namedMachines: options.machines ?? {},
-    log: { read: must(node._readLog, 'every node of the library reads its log') },
+    log: { read: must((node as OwnNode)._readLog, 'every node of the library reads its log') },
     sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),
     ...parts.givenFor(node),
   });

@@ -81,6 +81,7 @@ import type {
   CommitResult,
   KommanderNode,
   NodeOptions,
+  OwnNode,
   ReadmissionResult,
   ReplicateOptions,
   SetMembersOptions,
@@ -114,7 +115,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     closeLayers(layers).finally(() => {
       for (const listener of owner.onClose) listener();
     });
-  const node: KommanderNode = {
+  const node: OwnNode = {
     nodeId: layers.settings.nodeId,
     ...byId,
     ...machineMethods(() => owner, layers.settings, {
@@ -220,6 +221,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       await waited<NodeId>(limits, (wait) => submitTransfer(layers.replicas, partition, to, wait));
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(
         layers,

@@ -69,6 +69,7 @@ export type {
   LogKeeper,
   NodeListeners,
   NodeStatus,
+  OwnNode,
   PartitionStatus,
   ReadmissionResult,
   SetMembersOptions,

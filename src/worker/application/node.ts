@@ -15,7 +15,7 @@ import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
 import type { CommitResult, ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
-import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
+import type { KommanderNode, LogHold, OwnNode } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
@@ -63,9 +63,10 @@ export function nodeProxy(parts: Parts): KommanderNode {
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
     ((...given: Parameters<Methods[Name]>) =>
       thread.call(name, given)) as unknown as ProxiedMethods[Name];
-  const node: KommanderNode = {
+  const node: OwnNode = {
     nodeId,
     _readLog: (range) => thread.call('_readLog', [range]),
+    // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),
     explain: proxied('explain'),
