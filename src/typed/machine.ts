@@ -45,9 +45,19 @@ export interface Machine<State, Command, Result, Queries = unknown>
 export const instanceKey: unique symbol = Symbol.for('kommander.instance');
 
 /**
- * Defines a service: a state, and the commands and queries that work on it. The library encodes
- * them, routes them, and takes the snapshots.
+ * Defines a service: a state, and the commands and queries that work on it. Give it to `openNode`
+ * in `machines`, and call it through `node.service`.
  *
+ * @example
+ * const wallets = defineMachine({
+ *   initial: () => new Map<string, number>(),
+ *   commands: {
+ *     deposit: command({ input: z.object({ id: z.string(), cents: z.int() }) }, (state, input) => {
+ *       state.set(input.id, (state.get(input.id) ?? 0) + input.cents);
+ *     }),
+ *   },
+ *   queries: { balance: query({ input: z.string() }, (state, id) => state.get(id) ?? 0) },
+ * });
  * @throws INVALID_OPTION
  */
 export function defineMachine<
@@ -62,7 +72,10 @@ export function defineMachine<
 >(
   definition: ServiceDefinition<State, Commands, Queries, Events, Earlier, Command, Result, Public>,
 ): Service<State, Commands, Queries, Events, Command, Result, NoInfer<Public>>;
-/** Defines a machine with one function for all its commands. @throws INVALID_OPTION */
+/**
+ * @deprecated Use `commands` instead of `apply`. A machine that has data becomes the `previous` of
+ *   a new version.
+ */
 export function defineMachine<State extends object, Command, Result, Queries, Earlier = never>(
   definition: MachineDefinition<State, Command, Result, Queries, Earlier>,
 ): Machine<State, Command, Result, Queries>;
