@@ -18,6 +18,7 @@ import {
   type Fence,
   fencesOf,
   inDirectory,
+  isLike,
   read,
   root,
   withFreePorts,
@@ -85,19 +86,6 @@ test(
     });
   },
 );
-
-/** Whether a text is what a page shows, where `…` stands for anything. */
-function isLike(printed: string, shown: string): boolean {
-  const [first = '', ...others] = shown.split('…');
-  const last = others.at(-1);
-  if (last === undefined) return printed === first;
-  let at = printed.startsWith(first) ? first.length : Number.NaN;
-  for (const piece of others) {
-    const found = printed.indexOf(piece, at);
-    at = found < 0 ? Number.NaN : found + piece.length;
-  }
-  return at <= printed.length && printed.endsWith(last);
-}
 
 /**
  * Runs commands as one session of a shell that knows `kommander`, and ends whatever they leave

@@ -14,6 +14,7 @@ import { test } from 'node:test';
 import {
   complaintsOfCompiler,
   fencesOf,
+  filesBefore,
   inDirectory,
   isRun,
   programsOf,
@@ -92,7 +93,7 @@ const examples: readonly Example[] = pages.flatMap((page) => {
   const name = page.replaceAll(/[/\\]/g, '-').replace(/\.md$/, '');
   const fences = fencesOf(read(page)).filter(({ language }) => languages.has(language));
   const programs = programsOf(fences).map(
-    ({ text }, at): Example => ({ name: `${name}-program-${at + 1}`, language: 'ts', text }),
+    ({ text }, at): Example => ({ name: `${name}/program-${at + 1}`, language: 'ts', text }),
   );
   const others = fences
     // `npm run test:package` installs the packages that some files need, and runs those files.
@@ -105,7 +106,13 @@ const examples: readonly Example[] = pages.flatMap((page) => {
         text,
       }),
     );
-  return [...programs, ...others];
+  const own = [...programs, ...others];
+  const imported = own.some(({ text }) => text.includes(" from './")) ? filesBefore(page) : [];
+  const earlier = [...imported].map(
+    ([file, text]): Example => ({ name: `${name}/${path.parse(file).name}`, language: 'ts', text }),
+  );
+  // A file of the page itself is written later, and replaces an earlier one of its name.
+  return [...earlier, ...own];
 });
 
 test('every example of the documentation compiles', async () => {

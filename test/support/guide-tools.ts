@@ -24,7 +24,7 @@ export function guideProblems(project: string): [tool: string, problem: string |
     ...filesOf('docs/start/first-service.md'),
     ...filesOf('docs/build/testing.md'),
   ]);
-  const forJest = files.get('shows.test.ts')?.replace("'vitest'", "'@jest/globals'");
+  const forJest = files.get('wallet.test.ts')?.replace("'vitest'", "'@jest/globals'");
   mkdirSync(cwd);
   for (const [name, text] of files.set('jest.test.ts', forJest ?? ''))
     writeFileSync(path.join(cwd, name), text);
@@ -33,7 +33,7 @@ export function guideProblems(project: string): [tool: string, problem: string |
   const commands = {
     esbuild:
       'esbuild try.ts --bundle --platform=node --format=esm --outfile=dist/try.mjs && node dist/try.mjs',
-    Vitest: 'vitest run --root . shows.test.ts',
+    Vitest: 'vitest run --root . wallet.test.ts',
     Jest: 'NODE_OPTIONS=--experimental-vm-modules jest --config jest.config.json jest.test.ts',
   };
   return Object.entries(commands).map(([tool, command]) => {

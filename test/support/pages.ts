@@ -20,6 +20,13 @@ export const guides: readonly string[] = globSync(
   },
 ).sort();
 
+const firstPage = 'docs/start/first-service.md';
+
+/** The pages through which the wallet grows, in the order of the manual's index. */
+export const walletPages: readonly string[] = [
+  ...read('docs/README.md').matchAll(/^\| \d\. \[.*?\]\((.*?)\)/gm),
+].map(([, page]) => `docs/${page}`);
+
 export interface Fence {
   readonly language: string;
   /** What stands behind the language. */
@@ -133,4 +140,24 @@ export function filesOf(page: string): Map<string, string> {
       return name === undefined ? [] : [[name, text]];
     }),
   );
+}
+
+/** The files that a page's examples may import: those of the wallet so far, or of its start. */
+export function filesBefore(page: string): Map<string, string> {
+  const at = walletPages.indexOf(page);
+  const earlier = at < 0 ? [firstPage] : walletPages.slice(0, at);
+  return new Map(earlier.flatMap((each) => [...filesOf(each)]));
+}
+
+/** Whether a text is what a page shows, where `…` stands for anything. */
+export function isLike(printed: string, shown: string): boolean {
+  const [first = '', ...others] = shown.split('…');
+  const last = others.at(-1);
+  if (last === undefined) return printed === first;
+  let at = printed.startsWith(first) ? first.length : Number.NaN;
+  for (const piece of others) {
+    const found = printed.indexOf(piece, at);
+    at = found < 0 ? Number.NaN : found + piece.length;
+  }
+  return at <= printed.length && printed.endsWith(last);
 }
