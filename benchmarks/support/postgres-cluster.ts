@@ -17,7 +17,7 @@ export interface Postgres {
   readonly url: string;
   readonly version: string;
   /** Of all processes of the three servers since their start. */
-  cpuMs(): number;
+  readonly cpuMs: () => number;
 }
 
 const startMsMax = 30_000;
@@ -55,7 +55,7 @@ export async function startPostgres(stack: AsyncDisposableStack, cwd: string): P
   const untilStandbys = async (count: number): Promise<void> => {
     const sql = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'";
     const deadlineMs = performance.now() + startMsMax;
-    while (`${spawnSync('psql', ['-XAtc', sql, url], options).stdout}` !== `${count}\n`) {
+    while (spawnSync('psql', ['-XAtc', sql, url], options).stdout.toString() !== `${count}\n`) {
       if (performance.now() > deadlineMs) throw new Error('PostgreSQL did not start');
       await pause(100);
     }
@@ -74,7 +74,7 @@ export async function startPostgres(stack: AsyncDisposableStack, cwd: string): P
 
 function cpuMsOf({ pid }: ChildProcess): number {
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
-  const ticksOf = (each: unknown): number => {
+  const ticksOf = (each: number | string | undefined): number => {
     try {
       // Its own time, and that of its children that have ended.
       return sum(readFileSync(`/proc/${each}/stat`, 'utf8').split(' ').slice(13, 17).map(Number));
