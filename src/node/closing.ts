@@ -13,6 +13,7 @@ import type { Partition } from './replica/index.ts';
 import {
   drainWriter,
   dropQueuedRequests,
+  endAllBatching,
   endSnapshots,
   enqueueCommit,
   exchangeLastOutcomes,
@@ -40,6 +41,7 @@ async function close(layers: Layers): Promise<void> {
   if (flushing !== undefined) await within(layers, flushing);
   stopShipper(layers.api);
   sendAllGathered(layers.api);
+  endAllBatching(layers.replicas);
   if (layers.node.state !== 'failed') {
     const exchanging = exchangeLastOutcomes(layers.replicas);
     enterState(layers.node, 'closing');

@@ -184,6 +184,7 @@ export {
 } from './storage/queue.ts';
 export { drainWriter, dropQueuedRequests, retryWrite } from './storage/writer.ts';
 export { attendUnusable, damageOf, noteStoreTrouble, startUnlessFull } from './store-troubles.ts';
+export { endAllBatching } from './ticks/batching.ts';
 export { handlePulse } from './ticks/pulses.ts';
 export { replicaTopics } from './topics.ts';
 export { guard, markDirty, scheduleTurn } from './turns.ts';

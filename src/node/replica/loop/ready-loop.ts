@@ -19,6 +19,7 @@ import {
   proposeAfterWrite,
 } from '../storage/queue.ts';
 import { startWrite } from '../storage/writer.ts';
+import { noteRoundConfirmed } from '../ticks/batching.ts';
 import { noteCommitted } from '../ticks/distance.ts';
 import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
@@ -77,6 +78,7 @@ function gather(replicas: Replicas, partition: Partition): void {
 function handOut(replicas: Replicas, partition: Partition): void {
   const ready = takeReady(partition.raft);
   noteCommitted(replicas, partition);
+  if (ready.readStates.length > 0) noteRoundConfirmed(replicas, partition);
   for (const message of ready.messages) {
     if (message.type === 'installSnapshot') startSnapshotSend(replicas, partition, message);
     else sendPaced(replicas, partition, message);

@@ -22,6 +22,7 @@ import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
 import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
 import { newSkips, type Skips } from './skips.ts';
+import type { Batches } from './ticks/batching.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
 import type { NodeQuiet } from './ticks/quiet.ts';
 import {
@@ -92,6 +93,7 @@ export interface Replicas extends Shared {
   readonly turns: Turns;
   readonly quiet: NodeQuiet<Partition>;
   readonly pacing: Pacing<Partition>;
+  readonly batches: Batches<Partition>;
   readonly appendPause: AppendPause<Partition>;
   readonly answers: Answers;
   readonly writer: StorageWriter;
@@ -126,6 +128,7 @@ export function newReplicas(
     turns: newTurns(),
     quiet: { campaigners: [], exchanges: new Map() },
     pacing: newPacing(),
+    batches: { holders: new Set(), timer: undefined },
     appendPause: { timer: undefined, waiting: new Set() },
     answers: newAnswers(),
     writer: newStorageWriter(),

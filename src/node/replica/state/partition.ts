@@ -40,6 +40,7 @@ import {
   type Snapshots,
 } from './snapshots.ts';
 import type { PartitionStorage } from './storage.ts';
+import type { Batching } from './ticks/batching.ts';
 import type { Pace } from './ticks/pacing.ts';
 import { newQuiet, type Quiet } from './ticks/quiet.ts';
 
@@ -70,6 +71,8 @@ export interface Partition {
   listedIn: number;
   /** Undefined until the replica has taken a write as a leader. @owner replica/ticks */
   pace: Pace | undefined;
+  /** Undefined until the replica has been busy as a leader. @owner replica/ticks */
+  batching: Batching | undefined;
   /** Undefined until a feed has read the partition. @owner replica/feed */
   feeding: Feeding | undefined;
   /** Undefined until a session or ticket needs it. @owner replica/ledger */
@@ -160,6 +163,7 @@ export function openPartition(options: {
     outcomes: undefined,
     listedIn: 0,
     pace: undefined,
+    batching: undefined,
     pages: options.log.pages,
     gaps: options.gaps,
     machine: options.machine,

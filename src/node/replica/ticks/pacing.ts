@@ -8,6 +8,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
+import { endBatching, noteAwaited, noteBusyAppend, tryBatch, tryHoldRound } from './batching.ts';
 import { timeAppend } from './distance.ts';
 
 /**
@@ -42,8 +43,12 @@ export function noteAppended(
   pace.streak =
     isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;
   pace.appendedAtTick = replicas.node.tickCount;
-  if (isAwaited) pace.awaitedIndex = partition.raft.log.lastIndex;
-  else if (pace.streak === streakMin) {
+  if (isAwaited) {
+    pace.awaitedIndex = partition.raft.log.lastIndex;
+    noteAwaited(replicas, partition);
+  } else if (pace.streak < streakMin) endBatching(replicas, partition);
+  else {
+    noteBusyAppend(replicas, partition);
     replicas.pacing.appendedInTurn = replicas.turns.count;
     replicas.pacing.lastWriter = partition;
   }
@@ -52,9 +57,10 @@ export function noteAppended(
 /** Sends a message of a core now, later, or not at all. */
 export function sendPaced(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   if (message.type === 'appendEntries') {
-    if (tryHold(replicas, partition, message)) return;
+    if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
   } else if (message.type === 'heartbeat') {
     if (isSpared(replicas, partition, message)) return;
+    if (message.readRound !== undefined && tryHoldRound(replicas, partition, message)) return;
   } else sendHeldNotices(replicas, partition);
   sendMessage(replicas, partition, message);
 }
@@ -120,8 +126,13 @@ function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
   return raft.progress.get(to)?.state === 'replicate';
 }
 
-/** Sends the held notices of a partition, for example because a follower reads. */
+/** Sends the held appends and notices of a partition, for example because a follower reads. */
 export function sendHeldNotices(replicas: Replicas, partition: Partition): void {
+  noteAwaited(replicas, partition);
+  sendNotices(replicas, partition);
+}
+
+function sendNotices(replicas: Replicas, partition: Partition): void {
   const held = partition.pace?.held;
   if (held === undefined || held.length === 0) return;
   for (const message of held.splice(0)) sendMessage(replicas, partition, message);
@@ -153,7 +164,7 @@ export function sendOverdueNotices(replicas: Replicas): void {
 function sendOlderNotices(replicas: Replicas, ticks: number): void {
   replicas.pacing.holders = replicas.pacing.holders.filter((partition) => {
     const pace = partition.pace as Pace;
-    if (replicas.node.tickCount - pace.heldAtTick >= ticks) sendHeldNotices(replicas, partition);
+    if (replicas.node.tickCount - pace.heldAtTick >= ticks) sendNotices(replicas, partition);
     pace.isListed = pace.held.length > 0;
     return pace.isListed;
   });

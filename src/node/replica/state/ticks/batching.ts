@@ -1,0 +1,74 @@
+// What a leader keeps in order to ask only a quorum at once (`ticks/batching.ts`).
+
+import type { Timer } from '../../../../ports/clock.ts';
+import type {
+  AppendEntries,
+  ConfState,
+  Heartbeat,
+  LogIndex,
+  ReplicaId,
+} from '../../../../raft/types.ts';
+
+/** Of a partition that has been busy as a leader. */
+export interface Batching {
+  /** The members that the next three fields were made for. */
+  confState: ConfState | undefined;
+  /** The other voters; first those that have stored most, or have confirmed the latest round. */
+  readonly byMatch: ReplicaId[];
+  readonly byRound: ReplicaId[];
+  /** How many of them a quorum needs. */
+  neededCount: number;
+  /** When a follower last had a caller that waited for the log. */
+  awaitedAtTick: number;
+  /** The last append, and how many have followed each other closely. */
+  appendedAtMs: number;
+  closeCount: number;
+  /** Whether appends are being held. Invariant: if not, `appends` is empty. */
+  isOn: boolean;
+  /** The end of the last batch: entries up to this index are never held. */
+  dueIndex: LogIndex;
+  dueAtMs: number;
+  /** The commit index at that time, which followers keep until the next batch. */
+  dueCommitIndex: LogIndex;
+  /** Appends since then. */
+  appendCount: number;
+  /** What was not sent yet, by follower. */
+  readonly appends: Map<ReplicaId, HeldAppend>;
+  readonly heartbeats: Map<ReplicaId, Heartbeat>;
+  /** The end of the log and the latest read round at the last check. */
+  checkedIndex: LogIndex;
+  checkedRound: number;
+}
+
+export interface HeldAppend {
+  readonly message: AppendEntries;
+  /** Of its payloads. */
+  readonly bytes: number;
+}
+
+export function newBatching(): Batching {
+  return {
+    confState: undefined,
+    byMatch: [],
+    byRound: [],
+    neededCount: 0,
+    awaitedAtTick: Number.NEGATIVE_INFINITY,
+    appendedAtMs: Number.NEGATIVE_INFINITY,
+    closeCount: 0,
+    isOn: false,
+    dueIndex: 0,
+    dueAtMs: 0,
+    dueCommitIndex: 0,
+    appendCount: 0,
+    appends: new Map(),
+    heartbeats: new Map(),
+    checkedIndex: 0,
+    checkedRound: 0,
+  };
+}
+
+/** The partitions of a node that may hold messages. Invariant: there is a timer if there are any. */
+export interface Batches<Holder> {
+  readonly holders: Set<Holder>;
+  timer: Timer | undefined;
+}

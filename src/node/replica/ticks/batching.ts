@@ -1,0 +1,241 @@
+// A busy leader sends each append, and each round of a read, only to the quickest followers that
+// make a quorum. The others get the entries in batches, and all learn the commit index with those
+// batches. So they sync, answer and apply once for many writes. If a quorum is late, a timer sends
+// what was held, and whoever answers first counts as quickest from then on. To Raft these messages
+// are late or lost, so safety does not depend on anything here.
+
+import type { RaftState } from '../../../raft/state.ts';
+import {
+  type AppendEntries,
+  type Heartbeat,
+  payloadBytesOf,
+  type ReplicaId,
+  Role,
+} from '../../../raft/types.ts';
+import { isNodeStopped, nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { type Batching, newBatching } from '../state/ticks/batching.ts';
+import { sendMessage } from '../turns.ts';
+
+/** What is unanswered at two checks in a row goes to all followers. */
+const checkMs = 5;
+/** Appends that are further apart, or take longer to commit, are not held. */
+const gapMsMax = 10;
+/** Shorter bursts reach all followers at once. */
+const closeAppendsMin = 32;
+/** The next append ends a batch of this age, or of so many appends or entries. */
+const batchMsMax = 20;
+const batchAppendsMax = 32;
+const batchEntriesMax = 256;
+/** Beyond this size, the bytes cost more than the message and its sync. */
+const batchBytesMax = 65_536;
+/** With a shorter election timeout, a follower that waits for a batch could count as lagging. */
+const electionMsMin = 200;
+/** After a follower's caller has waited for the log, nothing is held for so many ticks. */
+const awaitedTicks = 20;
+
+/** Notes that the leader has appended one of a streak of short batches of proposals. */
+export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
+  if (!mayHold(replicas, partition)) return;
+  partition.batching ??= newBatching();
+  const { batching, raft, pace } = partition;
+  const atMs = nowMs(replicas);
+  const isClose = atMs - batching.appendedAtMs <= gapMsMax && (pace?.commitMs ?? 0) <= gapMsMax;
+  batching.appendedAtMs = atMs;
+  batching.closeCount = isClose ? batching.closeCount + 1 : 0;
+  const isAwaited = replicas.node.tickCount - batching.awaitedAtTick < awaitedTicks;
+  if (batching.closeCount < closeAppendsMin || isAwaited) {
+    endBatching(replicas, partition);
+    return;
+  }
+  const isDue =
+    ++batching.appendCount >= batchAppendsMax ||
+    atMs - batching.dueAtMs >= batchMsMax ||
+    raft.log.lastIndex - batching.dueIndex >= batchEntriesMax;
+  if (batching.isOn && !isDue) return;
+  batching.isOn = true;
+  batching.dueIndex = raft.log.lastIndex;
+  batching.dueAtMs = atMs;
+  batching.dueCommitIndex = raft.log.commitIndex;
+  batching.appendCount = 0;
+  watchHolder(replicas, partition);
+}
+
+/** Notes that a caller on a follower waits for entries, or for the commit index. */
+export function noteAwaited(replicas: Replicas, partition: Partition): void {
+  if (partition.batching === undefined) return;
+  partition.batching.awaitedAtTick = replicas.node.tickCount;
+  endBatching(replicas, partition);
+}
+
+/** Sends the held appends of a partition, and holds no more until it is busy again. */
+export function endBatching(replicas: Replicas, partition: Partition): void {
+  if (partition.batching?.isOn !== true) return;
+  partition.batching.isOn = false;
+  sendAppends(replicas, partition, partition.batching);
+}
+
+/**
+ * Sends or holds an append of a partition that is batching.
+ * @returns false if the append is left to the caller
+ */
+export function tryBatch(replicas: Replicas, partition: Partition, next: AppendEntries): boolean {
+  const { batching, raft } = partition;
+  if (batching?.isOn !== true) return false;
+  const progress = raft.progress.get(next.to);
+  if (raft.transferee !== undefined || progress === undefined) {
+    endBatching(replicas, partition);
+    return false;
+  }
+  rank(raft, batching, batching.byMatch, matchOf);
+  const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
+  const held = batching.appends.get(next.to);
+  let message = next;
+  let bytes = payloadBytesOf(next.entries);
+  if (held !== undefined && follows(next, held.message) && held.bytes + bytes <= bytesMax) {
+    if (held.message.entries.length > 0) message = joined(held.message, next);
+    bytes += held.bytes;
+  } else if (held !== undefined) sendMessage(replicas, partition, held.message);
+  const { prevLogIndex, entries, leaderCommit } = message;
+  const isDue = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
+  const isWaiting = progress.state !== 'replicate' || progress.isPaused;
+  if (!isDue && !isWaiting && bytes < bytesMax) {
+    if (entries.length === 0 || batching.byMatch.indexOf(next.to) >= batching.neededCount) {
+      batching.appends.set(next.to, { message, bytes });
+      return true;
+    }
+    // Only if the commit of these entries is still to come, since its notice makes up for this.
+    if (prevLogIndex + entries.length > leaderCommit && leaderCommit > batching.dueCommitIndex)
+      message = { ...message, leaderCommit: batching.dueCommitIndex };
+  }
+  batching.appends.delete(next.to);
+  sendMessage(replicas, partition, message);
+  return true;
+}
+
+/** Holds the heartbeat of a read that the quickest followers will confirm. */
+export function tryHoldRound(replicas: Replicas, partition: Partition, beat: Heartbeat): boolean {
+  const { batching, raft } = partition;
+  // Until a round of this tick is confirmed, all are asked. That includes the tick's own heartbeat.
+  if (batching === undefined || raft.reads.leaseFromTick !== raft.reads.leaderTicks) return false;
+  const position = batching.byRound.indexOf(beat.to);
+  if (position < batching.neededCount || batching.confState !== raft.confState) return false;
+  if (!mayHold(replicas, partition)) return false;
+  batching.heartbeats.set(beat.to, beat);
+  watchHolder(replicas, partition);
+  return true;
+}
+
+/** Notes that a quorum has confirmed a read, and so which followers were quickest. */
+export function noteRoundConfirmed(replicas: Replicas, partition: Partition): void {
+  const { raft } = partition;
+  if (raft.role !== Role.leader || !mayHold(replicas, partition)) return;
+  partition.batching ??= newBatching();
+  rank(raft, partition.batching, partition.batching.byRound, roundOf);
+}
+
+/** For a node that begins to close: sends all that is held. */
+export function endAllBatching(replicas: Replicas): void {
+  const { batches } = replicas;
+  batches.timer?.cancel();
+  batches.timer = undefined;
+  if (batches.holders.size === 0 || isNodeStopped(replicas)) return;
+  for (const partition of batches.holders) {
+    endBatching(replicas, partition);
+    sendHeartbeats(replicas, partition, partition.batching as Batching);
+  }
+  batches.holders.clear();
+  replicas.peers.outbox.flush();
+}
+
+/** Without a disk there is little to save. */
+function mayHold({ node, settings, wal }: Replicas, { raft }: Partition): boolean {
+  if (raft.progress.size < 2 || !wal.durable) return false;
+  return node.state === 'running' && settings.electionMs >= electionMsMin;
+}
+
+function watchHolder(replicas: Replicas, partition: Partition): void {
+  const { batches, settings } = replicas;
+  batches.holders.add(partition);
+  batches.timer ??= settings.clock.setTimer(checkMs, () => checkHolders(replicas));
+}
+
+function checkHolders(replicas: Replicas): void {
+  const { batches } = replicas;
+  batches.timer = undefined;
+  if (isNodeStopped(replicas)) return;
+  for (const partition of batches.holders) {
+    const { log, reads } = partition.raft;
+    const batching = partition.batching as Batching;
+    if (nowMs(replicas) - batching.appendedAtMs > gapMsMax) endBatching(replicas, partition);
+    else if (log.commitIndex < batching.checkedIndex) sendAppends(replicas, partition, batching);
+    const oldest = reads.rounds[0];
+    if (oldest === undefined) batching.heartbeats.clear();
+    else if (oldest.round <= batching.checkedRound) sendHeartbeats(replicas, partition, batching);
+    batching.checkedIndex = log.lastIndex;
+    batching.checkedRound = reads.lastRound;
+    if (batching.isOn || batching.heartbeats.size > 0) watchHolder(replicas, partition);
+    else batches.holders.delete(partition);
+  }
+  replicas.peers.outbox.flush();
+}
+
+function sendAppends(replicas: Replicas, partition: Partition, { appends }: Batching): void {
+  for (const { message } of appends.values()) sendHeld(replicas, partition, message);
+  appends.clear();
+}
+
+function sendHeartbeats(replicas: Replicas, partition: Partition, { heartbeats }: Batching): void {
+  for (const message of heartbeats.values()) sendHeld(replicas, partition, message);
+  heartbeats.clear();
+}
+
+function sendHeld(replicas: Replicas, partition: Partition, held: AppendEntries | Heartbeat): void {
+  const { raft, stopped } = partition;
+  if (stopped === undefined && raft.role === Role.leader && raft.currentTerm === held.term)
+    sendMessage(replicas, partition, held);
+}
+
+function follows(next: AppendEntries, { term, prevLogIndex, entries }: AppendEntries): boolean {
+  return next.term === term && next.prevLogIndex === prevLogIndex + entries.length;
+}
+
+function joined(held: AppendEntries, { entries, leaderCommit }: AppendEntries): AppendEntries {
+  return { ...held, entries: held.entries.concat(entries), leaderCommit };
+}
+
+/** Sorts by falling score. Equals keep their order, which says who was ahead last. */
+function rank(
+  raft: RaftState,
+  batching: Batching,
+  order: ReplicaId[],
+  scoreOf: (raft: RaftState, id: ReplicaId) => number,
+): void {
+  if (batching.confState !== raft.confState) noteMembers(raft, batching);
+  for (let end = 1; end < order.length; end++) {
+    const id = order[end] as ReplicaId;
+    let at = end;
+    for (; at > 0 && scoreOf(raft, order[at - 1] as ReplicaId) < scoreOf(raft, id); at--)
+      order[at] = order[at - 1] as ReplicaId;
+    order[at] = id;
+  }
+}
+
+function noteMembers({ id, confState }: RaftState, batching: Batching): void {
+  const { voters, votersOutgoing } = confState;
+  const others = voters.filter((voter) => voter !== id);
+  const isUsual = votersOutgoing.length === 0 && others.length < voters.length;
+  batching.confState = confState;
+  batching.neededCount = isUsual ? Math.floor(voters.length / 2) : others.length;
+  for (const order of [batching.byMatch, batching.byRound]) order.splice(0, Infinity, ...others);
+}
+
+function matchOf(raft: RaftState, id: ReplicaId): number {
+  const progress = raft.progress.get(id);
+  return progress?.state === 'replicate' ? progress.matchIndex : 0;
+}
+
+function roundOf(raft: RaftState, id: ReplicaId): number {
+  return raft.reads.ackedRounds.get(id) ?? 0;
+}
