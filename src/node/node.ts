@@ -13,6 +13,7 @@ import {
   awaitEntry,
   backUp,
   diagnosisMethods,
+  directOf,
   eventMethods,
   feedOf,
   keysByMachine,
@@ -277,6 +278,7 @@ export function nodeOf(layers: Layers): KommanderNode {
   const machineOf: Owner['machineOf'] = (id) => partitionOf(layers.replicas, id).machine;
   const owner: Owner = {
     node,
+    direct: directOf(layers.api),
     machineOf,
     isMerged: (partitionId) => isMerged(layers.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(layers.replicas, partitionId)),

@@ -155,6 +155,26 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
+  /** One transaction spares each statement the system calls that lock the database. */
+  readingAll(run: () => void): void {
+    const connection = this.#found()?.connection;
+    const isIdle = connection?.failure === undefined && connection?.raw.isTransaction === false;
+    if (isIdle) this.#tryStep(connection, 'BEGIN');
+    run();
+    // SQLite ends the transaction itself after some errors.
+    if (isIdle && connection.failure === undefined && connection.raw.isTransaction)
+      this.#tryStep(connection, 'COMMIT');
+  }
+
+  /** A failure stays with the connection, where the next query or entry meets it. */
+  #tryStep(connection: Connection, sql: string): void {
+    try {
+      connection.step(sql);
+    } catch {
+      this.#file.noteFailure(connection);
+    }
+  }
+
   async select(request: SqlRequest): Promise<SqlPage> {
     const { pageOf } = await import('./operators/pages.ts');
     const database = await this.#file.attached();

@@ -7,6 +7,7 @@ import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from './commands/recent-outcomes.ts';
 import type { CommandEntry } from './definition.ts';
+import type { Call } from './service/formats.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
 export interface ApplyBug {
@@ -26,6 +27,9 @@ export interface Instance<State> {
   outcomes: Outcomes;
   /** The hashes of the last batch (`service/outcome-hashes.ts`), if outcomes are compared. */
   hasher?: { hashes: readonly number[] } | undefined;
+  /** Whether the replica has applied the step `journal`, or has a state from after it. */
+  isUpgraded?: boolean;
+  readonly direct?: DirectQueries | undefined;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */
@@ -43,6 +47,19 @@ export interface Instance<State> {
   store?: OwnStore;
   home?: StoreHome;
   partitionId?: PartitionId;
+}
+
+/** The answer to a call: the partition's version, and what the query has returned if it ran. */
+export type Answer = readonly [version: number, answer?: unknown];
+
+/** Answers the queries of a node in the same thread. */
+export interface DirectQueries {
+  /** The method of the state machine for which `answer` may stand in. */
+  readonly query: unknown;
+  /** The answer may be a part of the state. Throws what the query throws. */
+  answer(call: Call, timeMs: number): Answer;
+  /** Runs `run`, which gives several answers and never throws. */
+  inOnePass(run: () => void): void;
 }
 
 /** The keys of the latest commands. */

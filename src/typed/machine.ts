@@ -11,7 +11,7 @@ import { checkClientNumbers } from './data/json-codec.ts';
 import type { MachineDefinition } from './definition.ts';
 import type { Instance } from './instance.ts';
 import { MemoryStore } from './memory/memory-store.ts';
-import { answerOf } from './service/answering.ts';
+import { answerOf, answerTo } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { forgetChanges } from './service/changes.ts';
@@ -127,8 +127,15 @@ function stateMachineOf(
 ): StateMachine & { readonly state: unknown; readonly [instanceKey]: unknown } {
   const { newest } = versions;
   const { queries, check, accepts, frees, resultCodec } = newest.definition;
+  const query: StateMachine['query'] = (request) =>
+    whenWhole(instance, () => answerOf(replica, request));
   const instance: Instance<object> = {
     machine,
+    direct: {
+      query,
+      answer: (call, timeMs) => answerTo(replica, call, timeMs),
+      inOnePass: (run) => (store.readingAll === undefined ? run() : store.readingAll(run)),
+    },
     outcomes: noOutcomes(),
     checkInvariants: () => checkServiceInvariants(store),
     get state() {
@@ -152,6 +159,7 @@ function stateMachineOf(
       const outcome = applyEntry(replica, entry);
       hasher?.end(entry.index, outcome);
       instance.watch?.leave();
+      instance.isUpgraded ||= isUpgraded(store.header.marks);
       noteOutcome(instance.outcomes, entry.index, outcome);
       return outcome;
     });
@@ -178,9 +186,7 @@ function stateMachineOf(
       await store.methods.tryVersion?.(to);
       checkTimers(versions, store.timers, { from: store.header.version, to });
     },
-    ...((queries || !newest.isPlain) && {
-      query: (request) => whenWhole(instance, () => answerOf(replica, request)),
-    }),
+    ...((queries || !newest.isPlain) && { query }),
     ...(accepts && {
       accepts(type, data) {
         const command = commandIn(newest, { type, data });

@@ -12,9 +12,11 @@ import { jsonCodec } from '../../src/typed/data/json-codec.ts';
 import { finished } from '../../src/typed/data/steps.ts';
 import { encodeSections, readSections } from '../../src/typed/memory/sections.ts';
 import {
+  type Call,
   decodeCall,
   decodeRequest,
   decodeValue,
+  encodeBinaryCall,
   encodeCall,
   encodeRequest,
   encodeValue,
@@ -165,6 +167,16 @@ export const typedDecoders: readonly Decoder[] = [
     name: 'service-call',
     covers: ['typed/service/formats.ts#decodeCall'],
     samples: calls.map(encodeCall),
+    decode: decodeCall,
+  }),
+  decoderOf({
+    ...facts,
+    name: 'binary-call',
+    covers: ['typed/data/binary-json.ts#binaryIn'],
+    form: 'bytes',
+    samples: [...calls, { ...calls[0], inputs: [['hamlet', 'é', -0.5, null, true]] }].flatMap(
+      (call) => encodeBinaryCall(call as Call) ?? [],
+    ),
     decode: decodeCall,
   }),
   decoderOf({

@@ -7,13 +7,13 @@ import { isThenable } from '../../base/thenables.ts';
 import { stackOf } from '../../base/thrown.ts';
 import { CallTime } from '../../node/api/routing/call-time.ts';
 import {
-  accessOf,
   type Method,
   methodsOf,
   parsedInput,
   type ServiceAccess,
   valid,
-} from '../../node/api/routing/service-handles.ts';
+} from '../../node/api/routing/service-access.ts';
+import { accessOf } from '../../node/api/routing/service-handles.ts';
 import type { Parsed } from '../../typed/commands/schema.ts';
 import type { AnyDefinition, PublicCall } from '../../typed/definition.ts';
 import { keyOf } from '../../typed/service/calls.ts';

@@ -13,17 +13,17 @@ import type { CommandGroup, CommandGroupOutcome, Verdict } from '../../client/pr
 import { packValue } from '../../client/protocol/values.ts';
 import { hashEnd } from '../../cluster/hash-ranges.ts';
 import { CallTime } from '../../node/api/routing/call-time.ts';
+import { mixedCall } from '../../node/api/routing/mixed-calls.ts';
 import {
+  encodedCall,
   isSettled,
-  mixedCall,
   routeOf,
   sameCall,
-  valid,
-} from '../../node/api/routing/service-handles.ts';
+} from '../../node/api/routing/service-access.ts';
 import type { HandleOptions } from '../../node/shared/api/calls.ts';
 import type { Route, RoutedCommit } from '../../node/shared/api/routing.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';
-import { type Call, callType, encodeCall } from '../../typed/service/formats.ts';
+import { type Call, callType } from '../../typed/service/formats.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields, type Fields, onceRules } from '../fields.ts';
 import { onceOptions } from '../idempotency.ts';
@@ -174,13 +174,13 @@ function entryOf(
     throw invalidArgument('calls', `${method.name} is not a command with a key in this range`);
   // It refuses a command without a key where the state is spread.
   if (method.operation.options?.key === undefined) routeOf(method, key);
+  const encoded = (call: Call): ProposalInput => ({
+    type: callType,
+    data: encodedCall(service.access, route, call),
+  });
   if (isSettled(method, route, once)) return encoded(sameCall(method, key, input));
   const pending = { route, key, given, input, options: { ...time.rest(), retry: true } };
   return mixedCall(method, pending).then(([call]) => encoded(call));
-}
-
-function encoded(call: Call): ProposalInput {
-  return { type: callType, data: valid(encodeCall, call) };
 }
 
 /** @returns undefined if the range has changed, and no attempt has had an effect or ever will */

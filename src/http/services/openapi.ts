@@ -5,7 +5,7 @@
 import { harmless } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import { type Answer, parseQuery } from '../../net/index.ts';
-import type { Method } from '../../node/api/routing/service-handles.ts';
+import type { Method } from '../../node/api/routing/service-access.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
 import type { ServedServices } from './access.ts';

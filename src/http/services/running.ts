@@ -3,7 +3,9 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
 import { unpackInput } from '../../client/protocol/values.ts';
-import { read, valid, writeParsed } from '../../node/api/routing/service-handles.ts';
+import { writeParsed } from '../../node/api/routing/commands.ts';
+import { read } from '../../node/api/routing/queries.ts';
+import { valid } from '../../node/api/routing/service-access.ts';
 import type { ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import { Failure } from '../../typed/commands/outcome.ts';

@@ -20,6 +20,7 @@ export { eventMethods } from './events/methods.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';
 export { metricsOf } from './metrics/collecting.ts';
 export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
+export { directOf } from './routing/direct.ts';
 export { keysByMachine } from './routing/machine-keys.ts';
 export { machineMethods } from './routing/machine-methods.ts';
 export { queryReplica } from './routing/replica-query.ts';

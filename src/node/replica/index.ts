@@ -3,7 +3,13 @@
 
 export { pauseAppending, resumeAppending } from './appending/pausing.ts';
 export { replaceByCopy } from './apply/replacing.ts';
-export { checkedKey, checkedRead, checkedWrite, type WriteArguments } from './calls/arguments.ts';
+export {
+  checkedKey,
+  checkedRead,
+  checkedWrite,
+  ownWrite,
+  type WriteArguments,
+} from './calls/arguments.ts';
 export { askHere, askThere, resultsThere } from './calls/ledger-calls.ts';
 export {
   type Addressed,
@@ -14,6 +20,7 @@ export {
   mayWriteThere,
   queryThere,
   queryTopic,
+  takesDirectQueries,
   transferThere,
   writeThere,
 } from './calls/remote.ts';
@@ -24,7 +31,6 @@ export {
   type RoutedRead,
   readAndUse,
   readHere,
-  refused,
   routedRead,
   writeHere,
 } from './calls/requests.ts';
@@ -80,6 +86,7 @@ export { runTurn } from './loop/ready-loop.ts';
 export { restoreAll } from './loop/replaying.ts';
 export { tickCores, tickUpkeep } from './loop/tick.ts';
 export { lacksMachine } from './loop/unserved.ts';
+export { refused } from './machine-failed.ts';
 export { observeMassEvent } from './mass-events.ts';
 export { membershipProposal, membershipRefused, noteRemoved } from './membership/changes.ts';
 export {
@@ -125,6 +132,7 @@ export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
 export { missingForRanges, missingMethods } from './ranges/range-machine.ts';
 export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
+export { submitQuery } from './reads/passes.ts';
 export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
 export { awaitSwitch, type EarlyCall, versionRefusal } from './service-steps/awaiting.ts';
@@ -173,6 +181,7 @@ export {
 } from './state/partition.ts';
 export { checkpointProposal, LocalOrigin, Proposal, systemProposal } from './state/proposals.ts';
 export { firstRangeState } from './state/ranges.ts';
+export type { DirectQuery } from './state/reads.ts';
 export { storedPromises } from './state/reads.ts';
 export {
   enqueueCommit,

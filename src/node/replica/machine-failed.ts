@@ -31,3 +31,13 @@ export function adviceFor(cause: unknown): string {
     ? cause.message
     : 'fix the state machine, then restart the node';
 }
+
+/** The error for a caller whose command or query the state machine has not taken. */
+export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
+  const reason =
+    cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
+  return new KommanderError(`the state machine refused the ${what}: ${reason}`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason },
+  });
+}

@@ -8,6 +8,7 @@ import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
 import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
 import type { Health } from '../health.ts';
+import type { Answer } from '../instance.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { type Backlog, backlogsOf } from './backlogs.ts';
@@ -20,9 +21,6 @@ import { pageOf } from './pages.ts';
 import { valueAt, valueCall } from './state-values.ts';
 import { type SqlRequest, sqlCall } from './tables.ts';
 import { type Version, versionAt } from './versions.ts';
-
-/** The answer to a call: the partition's version, and what the query has returned if it ran. */
-export type Answer = readonly [version: number, answer?: unknown];
 
 type OwnQuery = (replica: Replica, input: unknown, run: (call: Call) => Answer) => unknown;
 
@@ -80,24 +78,31 @@ function troublesOf({ store, versions, failedTimers }: Replica, nowMs: unknown):
 
 /** Throws what the query throws, or that there is no such query. */
 export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
-  const { versions, store } = replica;
-  const { version: number, timeMs: logMs } = store.header;
-  const version = number === 0 ? versions.newest : versionAt(versions, number);
+  const version = presentVersion(replica);
   const request = decodeRequest(bytes);
   if (request === undefined) return dataCodec.encode(answerToJson(replica, version, bytes));
   const { call, timeMs } = request;
-  const run = (call: Call): Answer => {
-    const query = version.queries.get(call.name);
-    const { number } = version;
-    if (query === undefined || number < call.firstVersion || number > call.lastVersion)
-      return [number];
-    return [number, read(replica, query, inputAt(call, number), Math.max(logMs, timeMs))];
-  };
+  const run = (each: Call): Answer => answerTo(replica, each, timeMs);
   const own = ownQueries.get(call.name);
   if (own === undefined) return dataCodec.encode(run(call));
   const encoded = (answer: unknown): Uint8Array => dataCodec.encode([version.number, answer]);
   const answer = own(replica, call.inputs[0], run);
   return types.isPromise(answer) ? answer.then(encoded) : encoded(answer);
+}
+
+/** Runs one of the application's queries. Throws what it throws. */
+export function answerTo(replica: Replica, call: Call, timeMs: number): Answer {
+  const { number, queries } = presentVersion(replica);
+  const query = queries.get(call.name);
+  if (query === undefined || number < call.firstVersion || number > call.lastVersion)
+    return [number];
+  const laterMs = Math.max(replica.store.header.timeMs, timeMs);
+  return [number, read(replica, query, inputAt(call, number), laterMs)];
+}
+
+function presentVersion({ versions, store }: Replica): Version {
+  const { version } = store.header;
+  return version === 0 ? versions.newest : versionAt(versions, version);
 }
 
 /** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */

@@ -1,10 +1,11 @@
 // The entries and requests of a service, and the values in its timers and journal
-// (docs/internals/stored-formats.md#services). All of them are text: JSON if that keeps the value,
-// and otherwise a table.
+// (docs/internals/stored-formats.md#services). They are JSON if that keeps the value, and otherwise
+// a table. A short call may also be binary (`data/binary-json.ts`).
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
 import { isJson } from '../../base/json-flaws.ts';
+import { binaryIn, binaryOf, binaryTag } from '../data/binary-json.ts';
 import { jsonBytes, jsonIn } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 
@@ -29,26 +30,35 @@ export interface Call {
 
 /** @throws NotDataError */
 export function encodeCall(call: Call): Uint8Array {
+  const fields = fieldsOf(call);
+  return fields.length === 4 || call.inputs.every(isJson)
+    ? jsonBytes(fields)
+    : dataCodec.encode(fields);
+}
+
+/** A form that is quicker to write and to read; undefined if the call is too long or no JSON. */
+export function encodeBinaryCall(call: Call): Uint8Array | undefined {
+  return binaryOf(fieldsOf(call));
+}
+
+function fieldsOf(call: Call): readonly unknown[] {
   const { name, firstVersion, lastVersion, inputs, caller } = call;
   const key = caller === undefined ? call.key : [call.key, caller];
   // JSON has no `undefined`, and a call without input is common.
-  const given = inputs.length === 1 && inputs[0] === undefined ? [] : inputs;
-  const fields =
-    given.length === 1
-      ? [name, key, firstVersion, lastVersion, given[0]]
-      : [name, key, firstVersion, lastVersion, ...given];
-  return given.every(isJson) ? jsonBytes(fields) : dataCodec.encode(fields);
+  if (inputs.length !== 1) return [name, key, firstVersion, lastVersion, ...inputs];
+  return inputs[0] === undefined
+    ? [name, key, firstVersion, lastVersion]
+    : [name, key, firstVersion, lastVersion, inputs[0]];
 }
 
 /** @throws MalformedBytesError */
 export function decodeCall(bytes: Uint8Array): Call {
-  // A table begins with `[1`, and the JSON of a call with `["`.
-  const fields = bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
+  const fields = fieldsIn(bytes);
   const list: readonly unknown[] = Array.isArray(fields) ? fields : [];
   const [name, second, firstVersion, lastVersion] = list;
   const isPair = Array.isArray(second) && second.length === 2 && isCallerId(second[1]);
   const key: unknown = isPair ? second[0] : second;
-  const inputs = list.slice(4);
+  const inputs = list.length === 5 ? [list[4]] : list.slice(4);
   if (
     typeof name === 'string' &&
     isKey(key) &&
@@ -61,6 +71,12 @@ export function decodeCall(bytes: Uint8Array): Call {
     return isPair ? { ...call, caller: second[1] as string } : call;
   }
   throw new MalformedBytesError('the bytes are not a call');
+}
+
+function fieldsIn(bytes: Uint8Array): unknown {
+  if (bytes[0] === binaryTag) return binaryIn(bytes);
+  // A table begins with `[1`, and the JSON of a call with `["`.
+  return bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
 }
 
 /** The input for a version in which the call may run. */

@@ -102,6 +102,8 @@ export interface ServiceStore {
   running<Result>(context: CommandContext, run: () => Result): Result;
   /** Runs the application's code for one query. */
   reading<Result>(context: QueryContext, read: () => Result): Result;
+  /** Runs `run`, which makes several queries and never throws. */
+  readingAll?(run: () => void): void;
   /**
    * Brings the state and the header to a later version, during `applying`. A store without a
    * version begins with that version's `initial`, and any other runs the migrations.

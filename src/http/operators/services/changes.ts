@@ -5,7 +5,7 @@ import { invalidArgument, isKommanderError, KommanderError } from '../../../base
 import { type Answer, jsonAnswer } from '../../../net/index.ts';
 import { Journals } from '../../../node/api/events/journals.ts';
 import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
-import type { ServiceAccess } from '../../../node/api/routing/service-handles.ts';
+import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { callType, encodeCall } from '../../../typed/service/formats.ts';
 import { storageOf } from '../../../typed/service/store.ts';

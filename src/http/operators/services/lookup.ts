@@ -2,7 +2,9 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { accessOf, ask, type ServiceAccess } from '../../../node/api/routing/service-handles.ts';
+import { ask } from '../../../node/api/routing/asking.ts';
+import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
+import { accessOf } from '../../../node/api/routing/service-handles.ts';
 import type { ReadOptions } from '../../../node/shared/api/calls.ts';
 import type { Route } from '../../../node/shared/api/routing.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';

@@ -5,8 +5,9 @@ import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
 import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import { versionAt } from '../../../node/api/routing/asking.ts';
 import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
-import { type ServiceAccess, versionAt } from '../../../node/api/routing/service-handles.ts';
+import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
 import { aborted } from '../../../node/shared/wait.ts';
 import { storageOf } from '../../../typed/service/store.ts';
 import {

@@ -3,7 +3,8 @@
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
-import type { Answer, Troubles } from '../../../typed/service/answering.ts';
+import type { Answer } from '../../../typed/instance.ts';
+import type { Troubles } from '../../../typed/service/answering.ts';
 import type { Backlog } from '../../../typed/service/backlogs.ts';
 import type { FailedTimer } from '../../../typed/service/failed-timers.ts';
 import { encodeRequest } from '../../../typed/service/formats.ts';

@@ -6,7 +6,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { evenSpans } from '../../../base/hash-spans.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { runAssignment } from './assignment.ts';
 import { type Assignment, type HandlerPool, wake } from './handler-pool.ts';
 import { Journals } from './journals.ts';

@@ -8,7 +8,7 @@ import { hashRange } from '../../../typed/service/deliveries.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import { type Place, type Step, type Steps, sharedItems } from './sharing.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';

@@ -4,7 +4,7 @@ import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts'
 import { causeIn } from '../../../typed/commands/kept-cause.ts';
 import { decodeValue } from '../../../typed/service/formats.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 
 /** The hash under which a record of a page is read, and its id. */
 export function placeOf(

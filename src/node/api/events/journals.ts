@@ -11,8 +11,9 @@ import { type ConsumerStep, consumerCall } from '../../../typed/service/consumer
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { waited } from '../../shared/index.ts';
+import { ask, versionAt } from '../routing/asking.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import { ask, type ServiceAccess, versionAt } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 
 export const retryPauseMs = 100;
 

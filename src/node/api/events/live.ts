@@ -13,13 +13,8 @@ import { decodeValue, encodeValue } from '../../../typed/service/formats.ts';
 import type { LiveOptions, Wait, WaitOptions } from '../../shared/index.ts';
 import { checkedOptions, waited } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
-import {
-  type Method,
-  parsedInput,
-  read,
-  type ServiceAccess,
-  valid,
-} from '../routing/service-handles.ts';
+import { read } from '../routing/queries.ts';
+import { type Method, parsedInput, type ServiceAccess, valid } from '../routing/service-access.ts';
 import { Journals } from './journals.ts';
 import { defaultTimeoutMs, limitsTable } from './subscribe-options.ts';
 import { type Watching, watchFor } from './watches.ts';

@@ -6,7 +6,7 @@ import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import { accessTo } from '../routing/service-handles.ts';
+import { accessTo } from '../routing/service-access.ts';
 import type { Owner } from '../routing/typed-handles.ts';
 import { consume, type Work } from './consuming.ts';
 import { listFailed, settleFailed } from './failed-events.ts';

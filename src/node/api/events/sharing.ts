@@ -5,7 +5,7 @@ import type { Spans } from '../../../base/hash-spans.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { Wait } from '../../shared/index.ts';
 import { aborted, waited } from '../../shared/index.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { contentOf } from './items.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 

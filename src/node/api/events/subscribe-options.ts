@@ -19,7 +19,7 @@ import { type Beginning, beginnings } from '../../../typed/service/pages.ts';
 import type { Versions } from '../../../typed/service/versions.ts';
 import type { ConsumeOptions, SubscribeOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { type Cursor, emptyCursor, parseCursor } from './cursor.ts';
 
 export const defaultTimeoutMs = 60_000;

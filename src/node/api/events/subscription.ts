@@ -16,7 +16,7 @@ import {
   update,
 } from '../../../base/hash-spans.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Answer } from '../../../typed/service/answering.ts';
+import type { Answer } from '../../../typed/instance.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { cursorGone } from '../../../typed/service/consumers.ts';
 import type { Call } from '../../../typed/service/formats.ts';
@@ -24,7 +24,7 @@ import { passGaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
 import { aborted } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { Alarms } from './alarms.ts';
 import { configure } from './configuring.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';

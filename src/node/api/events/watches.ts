@@ -12,7 +12,7 @@ import type { Changes } from '../../../typed/service/changes.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
-import type { ServiceAccess } from '../routing/service-handles.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 import { Alarms } from './alarms.ts';
 import { Journals } from './journals.ts';
 

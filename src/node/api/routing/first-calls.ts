@@ -25,7 +25,7 @@ export class FirstCalls {
     if (all.length > 1 && newest.definition.switchOnDemand !== true) this.#passed = new Set();
   }
 
-  isHeld(route: Route): boolean {
+  isHeld(route: Pick<Route, 'partitionId'>): boolean {
     return this.#passed !== undefined && !this.#passed.has(route.partitionId);
   }
 

@@ -18,6 +18,7 @@ import type { WriteArguments } from '../../replica/index.ts';
 import { checkedKey } from '../../replica/index.ts';
 import type { NodeSettings, Route, WaitOptions } from '../../shared/index.ts';
 import { nameOfMachine, spaceOfName } from '../../shared/index.ts';
+import type { Destination } from '../state/sessions.ts';
 import { CallTime } from './call-time.ts';
 
 export interface MachineRange extends HashRange {
@@ -39,6 +40,8 @@ export interface MachineKeys {
    */
   route(key: string | Uint8Array): Route;
   routeAt(hash: number): Route;
+  /** Undefined until the partitions exist. */
+  destinationOf(key: string): Destination | undefined;
   /** @throws INVALID_ARGUMENT */
   hashOf(key: string | Uint8Array): number;
   /** Ascending, by the newest map that this node knows; empty until the partitions exist. */
@@ -100,6 +103,13 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     route: (key) => keys.routeAt(keys.hashOf(key)),
     routeAt: (hash) =>
       keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
+    destinationOf(key) {
+      const space = spaceNow();
+      if (space === undefined) return undefined;
+      const { keyRouting, ranges } = source.map();
+      const hash = space * hashEnd + hashOfKey(key, keyRouting);
+      return { partitionId: partitionOfHash(ranges, hash), hash };
+    },
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
       const map = source.map();

@@ -13,7 +13,7 @@ import { NotDataError } from '../../../typed/data/rows.ts';
 import type { Instance } from '../../../typed/instance.ts';
 import { instanceOf, sharedEntryOf, type TypedMachine } from '../../../typed/machine.ts';
 import { refusedArgument } from '../../../typed/service/calls.ts';
-import { tableIn } from '../../../typed/table/data-codec.ts';
+import { dataCodec, tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
 import type { EarlyCall } from '../../replica/index.ts';
 import { partitionMoved } from '../../replica/index.ts';
@@ -30,15 +30,18 @@ import type {
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
 import type { Timing } from './call-time.ts';
+import type { Direct } from './direct.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
 
 /**
- * What a typed handle needs of its node. It gets no host, because the host may be in another
+ * What a typed handle needs of its node. It gets no layers, because they may be in another
  * thread.
  */
 export interface Owner {
   readonly node: KommanderNode;
+  /** Absent if the node is in another thread. */
+  readonly direct?: Direct;
   /** @throws UNKNOWN_PARTITION */
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
   /** Whether the partition has ended in a merge. */
@@ -250,11 +253,14 @@ function detached({ checkHeap }: Instance<unknown>, answer: unknown): unknown {
 
 /** A longer answer is read in pieces, with a look at the heap after each. */
 const answerPieceBytes = 262_144;
+/** A longer one is read in turns of the event loop. */
+const answerBytesAtOnce = 16_384;
 
 export async function answerIn(
   bytes: Uint8Array,
   checkHeap: Instance<unknown>['checkHeap'],
 ): Promise<unknown> {
+  if (bytes.byteLength <= answerBytesAtOnce) return dataCodec.decode(bytes);
   const reader = new TableReader(bytes.byteLength);
   function* pieces(): Iterable<Uint8Array> {
     for (let at = 0; at < bytes.byteLength; at += answerPieceBytes) {

@@ -16,32 +16,44 @@ import {
 import type { Probe, RoutedCommit } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { type Destination, type Gathering, SessionWrite } from '../state/sessions.ts';
+import { type Destination, type Ending, type Gathering, SessionWrite } from '../state/sessions.ts';
 import { writeTogether } from './groups.ts';
 import { writeAlone } from './sessions.ts';
 
 /** The most that a group has. A replica applies none of its commands before it has all. */
 export const groupLimits = { commandsMax: 256, bytesMax: 65_536 } as const;
 
-/** Makes a write that takes effect once. @throws as `replicate` */
+/**
+ * Makes a write that takes effect once. With `ending`, it resolves with what that makes of the
+ * commit.
+ *
+ * @throws as `replicate`
+ */
 export function writeOnce(
   api: Api,
   write: Write,
   to: Destination,
   probe: Probe,
+  ending?: Ending,
 ): Promise<RoutedCommit> {
   const call = new SessionWrite(write, to, routedVersion(api.replicas, to.partitionId), probe);
-  const { partitionId } = to;
+  call.ending = ending;
+  gather(api, call);
+  return call.promise as Promise<RoutedCommit>;
+}
+
+/** Adds a write to those of its partition that wait for the next turn, or sends it alone. */
+function gather(api: Api, call: SessionWrite): void {
+  const { partitionId, write } = call;
   const isSharing = mayShare(api, call);
   const open = api.sessions.gatherings.get(partitionId);
-  if (isSharing && open !== undefined && tryAdd(api, open, call)) return call.promise;
+  if (isSharing && open !== undefined && tryAdd(api, open, call)) return;
   sendGathered(api, partitionId);
   const [commandCount, bytes] = [write.payloads.length, bytesOf(write)];
   if (isSharing && hasRoom(api, partitionId, commandCount, bytes)) {
     api.sessions.gatherings.set(partitionId, { calls: [call], commandCount, bytes });
     scheduleTurn(api.replicas);
   } else writeAlone(api, call);
-  return call.promise;
 }
 
 /** Sends what is gathered for a partition. Any other write calls this first, to keep the order. */

@@ -19,6 +19,13 @@ export interface OwnSession {
   sequence: number;
 }
 
+/** Makes a caller's result of a commit, so that the caller needs no second promise. */
+export interface Ending {
+  /** What it throws is the caller's error. */
+  finish(commit: RoutedCommit): unknown;
+  noteFailure(error: unknown): void;
+}
+
 /** A write of a session, and its caller. */
 export class SessionWrite implements Destination {
   readonly write: Write;
@@ -26,10 +33,12 @@ export class SessionWrite implements Destination {
   readonly hash: number | undefined;
   /** The version of the partition's range when the call began. */
   readonly rangeVersion: number;
-  readonly promise: Promise<RoutedCommit>;
+  /** Resolves with the commit, or with what `ending` makes of it. */
+  readonly promise: Promise<unknown>;
   isAnswered = false;
+  ending: Ending | undefined;
   readonly #probe: Probe;
-  #resolve!: (commit: RoutedCommit) => void;
+  #resolve!: (result: unknown) => void;
   #reject!: (error: unknown) => void;
 
   constructor(write: Write, to: Destination, rangeVersion: number, probe: Probe) {
@@ -48,13 +57,22 @@ export class SessionWrite implements Destination {
     if (this.isAnswered) return;
     this.isAnswered = true;
     this.#probe.succeed(commit);
-    this.#resolve(commit);
+    try {
+      this.#resolve(this.ending === undefined ? commit : this.ending.finish(commit));
+    } catch (error) {
+      this.#end(error);
+    }
   }
 
   fail(error: unknown): void {
     if (this.isAnswered) return;
     this.isAnswered = true;
     this.#probe.fail(error);
+    this.#end(error);
+  }
+
+  #end(error: unknown): void {
+    this.ending?.noteFailure(error);
     this.#reject(error);
   }
 }

@@ -5,13 +5,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import { checkCallersAvailable } from '../../peers/index.ts';
-import type {
-  HandleOptions,
-  OutgoingPayload,
-  ReadOptions,
-  WaitLimits,
-  WriteOptions,
-} from '../../shared/index.ts';
+import type { HandleOptions, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
@@ -20,6 +14,7 @@ import {
   commandsMax,
   limitsOf,
   noOptions,
+  OutgoingPayload,
   reservedPrefix,
   retryingMs,
   typeBytes,
@@ -28,9 +23,9 @@ import {
 import { notEncoded } from '../proposals/errors.ts';
 import { copiedPayload } from '../proposals/staging.ts';
 import type { Write } from '../proposals/write.ts';
-import { checkFreshness, type Freshness } from '../reads/consistency.ts';
+import { checkFreshness, type Read } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
-import { checkedOnce } from './write-options.ts';
+import { checkedOnce, retried } from './write-options.ts';
 
 /** A type and data, or a list of entries; then the options. */
 export type WriteArguments = [
@@ -62,6 +57,19 @@ export function checkedWrite(
   if (once !== undefined && payloads.length > commandsMax)
     throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
   return new CheckedWrite(payloads, isBatch, options, once, limits);
+}
+
+/**
+ * A write with `retry` of bytes that the library has made, and so need not copy.
+ * @throws ENTRY_TOO_LARGE, NODE_CLOSED
+ */
+export function ownWrite(replicas: Replicas, type: string, data: Uint8Array): Write {
+  checkOpen(replicas);
+  const { entryBytesMax } = replicas.settings;
+  if (data.length > entryBytesMax) throw tooLarge(data.length, entryBytesMax);
+  const payloads = listOf(new OutgoingPayload(typeBytes(type), data));
+  const limits = limitsOf(replicas, noOptions, retryingMs(replicas));
+  return new CheckedWrite(payloads, false, noOptions, retried, limits);
 }
 
 const CheckedWrite = plainConstructor(function (
@@ -124,11 +132,6 @@ function checkedPayload(replicas: Replicas, type: string, data: Uint8Array): Out
   } catch (error) {
     throw notEncoded(error);
   }
-}
-
-/** A checked read. */
-export interface Read extends WaitLimits, Freshness {
-  readonly mayForward: boolean;
 }
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */

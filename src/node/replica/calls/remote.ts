@@ -19,6 +19,7 @@ import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import type { Topic } from '../../peers/index.ts';
 import { earlierMember, peerLacks } from '../../peers/index.ts';
 import type { CommitResult, KeptResult, WaitLimits } from '../../shared/index.ts';
@@ -91,6 +92,15 @@ export function isReadHere(replicas: Replicas, partition: Partition): boolean {
     isServedHere(replicas, partition) &&
     !defersToLeader(replicas, awaitedParent(replicas, partition) ?? partition)
   );
+}
+
+/** Whether `submitQuery` can serve a query. A wrapper of the machine may have its own `query`. */
+export function takesDirectQueries(replicas: Replicas, partition: Partition): boolean {
+  const { machine, stopped } = partition;
+  const direct = instanceOf(machine)?.direct;
+  if (direct === undefined || direct.query !== machine?.query || stopped !== undefined)
+    return false;
+  return hasReplica(partition) && isReadHere(replicas, partition);
 }
 
 /**

@@ -11,25 +11,19 @@ import { isGettingReplicas } from '../../peers/index.ts';
 import type { CommitResult, Probe, ReadResult, Wait } from '../../shared/index.ts';
 import { readProbe, waited } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
+import { refused } from '../machine-failed.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { tryShare } from '../proposals/sharing.ts';
 import type { Write } from '../proposals/write.ts';
 import { isAtVersion } from '../ranges/fence.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
-import { knownIndex } from '../reads/consistency.ts';
-import {
-  isReadable,
-  positionOf,
-  submitLeaseRead,
-  submitRead,
-  submitReadAt,
-} from '../reads/reads.ts';
+import { knownIndex, type Read, submitWaiting } from '../reads/consistency.ts';
+import { isReadable, positionOf } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 import { damageOf } from '../store-troubles.ts';
-import type { Read } from './arguments.ts';
 
 export interface RoutedRead extends Read {
   readonly rangeVersion: number;
@@ -104,9 +98,7 @@ export async function readHere(
       ? positionOf(partition)
       : await waited<ReadResult>(read, (wait) => {
           if (isRefused) throw notLeader(replicas, partition);
-          if (index !== undefined) submitReadAt(replicas, partition, wait, index);
-          else if (consistency === 'lease') submitLeaseRead(replicas, partition, wait);
-          else submitRead(replicas, partition, wait);
+          submitWaiting(replicas, partition, wait, index ?? consistency);
         });
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
     probe.succeed(result);
@@ -188,13 +180,4 @@ export function notOffered(partitionId: number, what: string, method: string): K
     `partition ${partitionId} does not support ${what} from clients: its state machine has no ${method}()`,
     { code: 'NOT_OFFERED', details: { partitionId, method } },
   );
-}
-
-export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
-  const reason =
-    cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
-  return new KommanderError(`the state machine refused the ${what}: ${reason}`, {
-    code: 'REQUEST_REFUSED',
-    details: { reason },
-  });
 }

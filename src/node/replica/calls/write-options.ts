@@ -6,7 +6,8 @@ import type { Once } from '../proposals/write.ts';
 
 const keyBytesMax = 255;
 const defaultTicketMs = 60_000;
-const retried: Once = {
+/** Of a write with `retry` alone. */
+export const retried: Once = {
   idempotencyKey: undefined,
   fingerprint: undefined,
   ageMs: 0,

@@ -4,18 +4,24 @@
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { ageMs, badArgument, limitsIn, Wait } from '../../shared/index.ts';
 import { readFloor } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { tryLease } from './lease.ts';
-import { hasRoom, submitRead } from './reads.ts';
+import { hasRoom, submitLeaseRead, submitRead, submitReadAt } from './reads.ts';
 
 /** How recent the state must be. */
 export interface Freshness {
   readonly consistency: Consistency;
   /** Invariant: present exactly for `bounded`. */
   readonly maxStalenessMs?: number | undefined;
+}
+
+/** A checked read. */
+export interface Read extends WaitLimits, Freshness {
+  readonly mayForward: boolean;
 }
 
 const stalenessMsMax = 2_147_483_647;
@@ -58,6 +64,21 @@ export function knownIndex(
     default:
       return unreachable(consistency);
   }
+}
+
+/**
+ * Queues a read that must wait for its known index, or else for the leader.
+ * @throws QUEUE_FULL
+ */
+export function submitWaiting(
+  replicas: Replicas,
+  partition: Partition,
+  wait: Wait<ReadResult>,
+  wanted: LogIndex | Consistency,
+): void {
+  if (typeof wanted === 'number') submitReadAt(replicas, partition, wait, wanted);
+  else if (wanted === 'lease') submitLeaseRead(replicas, partition, wait);
+  else submitRead(replicas, partition, wait);
 }
 
 /**

@@ -2,7 +2,8 @@
 
 import type { Clock } from '../../../ports/clock.ts';
 import type { ConfState, LogIndex, Term } from '../../../raft/types.ts';
-import type { Moment, ReadResult, Wait } from '../../shared/index.ts';
+import type { Call } from '../../../typed/service/formats.ts';
+import type { Moment, Probe, ReadResult, Wait } from '../../shared/index.ts';
 import { decodeNumber, metaKeys, Waits } from '../../shared/index.ts';
 
 /** Reads that are answered together, once `index` is applied on this node. */
@@ -15,6 +16,26 @@ export interface ReadRound {
   readonly askedAt: Moment | undefined;
   /** The read index; undefined until the leader has responded. */
   index: LogIndex | undefined;
+}
+
+/** A query of a service, and the time of the node at which it was called. */
+export interface DirectQuery {
+  readonly call: Call;
+  readonly timeMs: number;
+}
+
+export interface QueryCaller {
+  readonly query: DirectQuery;
+  readonly resolve: (answer: unknown) => void;
+  /** Without an error, the query must be sent the ordinary way. */
+  readonly fail: (error?: Error) => void;
+}
+
+export interface ReadableQuery {
+  readonly caller: QueryCaller;
+  /** The version of the range by which the query was routed. */
+  readonly rangeVersion: number;
+  readonly probe: Probe;
 }
 
 /** What the voters of one configuration have promised the leader of one term. */
@@ -36,6 +57,8 @@ export interface Reads {
   needsQuorum: boolean;
   /** Oldest first. */
   rounds: ReadRound[];
+  /** The queries of the next pass, which is a microtask away. */
+  readonly readable: ReadableQuery[];
   /** Starts above the values of earlier starts, so that late responses match no request. */
   nextContext: number;
   /** Everything that was committed before this moment is applied here. */
@@ -52,6 +75,7 @@ export function newReads(firstContext: number): Reads {
     queued: new Waits(),
     needsQuorum: false,
     rounds: [],
+    readable: [],
     nextContext: firstContext,
     currentAt: undefined,
     refresh: undefined,

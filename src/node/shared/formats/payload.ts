@@ -46,7 +46,8 @@ export class OutgoingPayload implements RunPayload {
 
   /** A view of `source`, not a copy. */
   get data(): Uint8Array {
-    return this.source.subarray(this.start, this.end);
+    const { source, start, end } = this;
+    return end - start === source.length ? source : source.subarray(start, end);
   }
 
   write(target: Uint8Array, offset: number): void {

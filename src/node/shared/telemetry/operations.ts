@@ -72,9 +72,13 @@ export class CallCounter {
     return result;
   };
 
+  noteFailure(error: unknown, startMs?: number): void {
+    this.end(startMs, isKommanderError(error) ? error : { code: 'INTERNAL_ERROR', details: {} });
+  }
+
   /** Counts an error, and throws it. */
   readonly fail = (error: unknown, startMs?: number): never => {
-    this.end(startMs, isKommanderError(error) ? error : { code: 'INTERNAL_ERROR', details: {} });
+    this.noteFailure(error, startMs);
     throw error;
   };
 }

@@ -334,7 +334,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       ...(inner.stateDigest === undefined ? {} : { stateDigest }),
       ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
       ...(tally && options.tallyOf && { copyRange }),
-      ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
+      // The queries of a service take the direct path only if the node finds the same function.
+      ...(inner.query && {
+        query: instanceOf(inner) ? Reflect.get(inner, 'query') : inner.query.bind(inner),
+      }),
     },
     inner: options.inner,
     tally,

@@ -1,0 +1,119 @@
+// Calls during a deployment. Such a call has the input of each version that its partition may be
+// in.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/sleep.ts';
+import { parsed } from '../../../typed/commands/schema.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { keyOf } from '../../../typed/service/calls.ts';
+import type { Call } from '../../../typed/service/formats.ts';
+import type { CallOptions, Route, WaitOptions } from '../../shared/index.ts';
+import { versionAt } from './asking.ts';
+import { CallTime } from './call-time.ts';
+import { inTime, type Method, roundsMax, type ServiceAccess, sameCall } from './service-access.ts';
+
+export interface Pending<Options> {
+  readonly route: Route;
+  readonly key: string;
+  readonly given: unknown;
+  readonly input: unknown;
+  readonly options: Options;
+  readonly ifRangeVersion?: number;
+}
+
+/**
+ * Asks the partition for its version, and parses the input for it and for all later ones. If one of
+ * them does not take the call, it waits for a switch.
+ *
+ * @returns the call, and the options with what is left of the timeout
+ * @throws MACHINE_VERSION
+ */
+export async function mixedCall<Options extends CallOptions>(
+  method: Method,
+  pending: Pending<Options>,
+): Promise<readonly [Call, Options]> {
+  const { access, name: command } = method;
+  const { owner, versions } = access;
+  const { route, options } = pending;
+  const time = new CallTime(owner.timing, options);
+  const isRetried = method.kind === 'commands' && options.retry === true;
+  for (let round = 1; ; round++) {
+    const found = await (isRetried
+      ? versionWithRetries(access, route, time)
+      : versionAt(access, route, time.rest()));
+    const early = { ...found, command };
+    const call = await callAt(method, pending, { version: early.version, time });
+    if ('inputs' in call) return [call, time.rest()];
+    try {
+      if (early.version > versions.newest.number || round > versions.all.length + roundsMax)
+        throw versionFailure(early).toError(false);
+      const { timeoutMs, signal } = time.rest();
+      await owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
+    } catch (error) {
+      throw isKommanderError(error, 'MACHINE_VERSION') ? Object.assign(error, call) : error;
+    }
+  }
+}
+
+/** The call for a partition in this version, or else what an earlier schema has said against it. */
+async function callAt(
+  method: Method,
+  { key, given, input }: Pending<CallOptions>,
+  { version, time }: { readonly version: number; readonly time: CallTime<WaitOptions> },
+): Promise<Call | { readonly cause?: unknown }> {
+  const { access, kind, name } = method;
+  const { all, oldest, newest } = access.versions;
+  if (version < oldest.number || version > newest.number) return {};
+  if (version >= method.sameSince) return sameCall(method, key, input);
+  const inputs: unknown[] = [];
+  for (const { number, [kind]: operations } of all.slice(version - oldest.number)) {
+    const operation = operations.get(name);
+    if (operation === undefined) return {};
+    try {
+      const isSame = number >= method.sameSince;
+      const schema = operation.options?.input;
+      const value = isSame ? input : (await inTime(time, parsed(schema, given))).value;
+      // The call was routed by the key of the newest version.
+      if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
+      inputs.push(value);
+    } catch (cause) {
+      if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED'))
+        throw cause;
+      return { cause };
+    }
+  }
+  return {
+    name,
+    key,
+    firstVersion: version,
+    lastVersion: newest.number,
+    inputs,
+    caller: method.caller,
+  };
+}
+
+/** Pauses between two questions, per `attemptMs`. */
+const pausesPerAttempt = 50;
+
+/**
+ * Asks for the version as a retried write is sent: again and again until its time is over, so that
+ * neither a lost connection nor a silent leader ends the call.
+ */
+async function versionWithRetries(
+  access: ServiceAccess,
+  route: Route,
+  time: CallTime<CallOptions>,
+): ReturnType<typeof versionAt> {
+  const { clock, attemptMs } = access.owner.timing;
+  for (;;) {
+    try {
+      const timeoutMs = Math.max(1, Math.min(attemptMs, time.restMs));
+      return await versionAt(access, route, { ...time.rest(), timeoutMs });
+    } catch (error) {
+      if (!isKommanderError(error) || !error.retryable || error.code === 'QUEUE_FULL') throw error;
+      const pauseMs = Math.ceil(attemptMs / pausesPerAttempt);
+      if (time.restMs <= pauseMs) throw error;
+      await time.until(sleep(clock, pauseMs), () => error);
+    }
+  }
+}

@@ -1,0 +1,123 @@
+// Calls a query of a service. Where this thread has a replica, the query runs on it directly; any
+// other is sent as bytes.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { isThenable, watch } from '../../../base/thenables.ts';
+import { asError } from '../../../base/thrown.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Parsed } from '../../../typed/commands/schema.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { keyOf } from '../../../typed/service/calls.ts';
+import {
+  type Call,
+  decodeCall,
+  encodeBinaryCall,
+  encodeCall,
+} from '../../../typed/service/formats.ts';
+import type { ReadOptions, Route } from '../../shared/index.ts';
+import { checkedOptions } from '../../shared/index.ts';
+import { ask } from './asking.ts';
+import { CallTime } from './call-time.ts';
+import { mixedCall, type Pending } from './mixed-calls.ts';
+import {
+  directDestination,
+  isSettled,
+  type Method,
+  parsedInput,
+  roundsMax,
+  routeOf,
+  sameCall,
+  valid,
+} from './service-access.ts';
+
+/** @param checked the input, if the schema has been run already */
+export function read(
+  method: Method,
+  given: unknown,
+  readOptions: ReadOptions | undefined,
+  checked?: Parsed,
+): Promise<unknown> {
+  const { access, operation } = method;
+  try {
+    const options = checkedOptions<ReadOptions>(readOptions);
+    const parsing = checked ?? parsedInput(operation, given);
+    if (isThenable(parsing)) return readOnceParsed(method, given, parsing, options);
+    const input = parsing.value;
+    const key = valid(keyOf, operation, input);
+    const { direct } = access.owner;
+    const isWhole = operation.options?.combine === undefined;
+    const to = direct && isWhole ? directDestination(method, key) : undefined;
+    if (direct === undefined || to === undefined)
+      return readRouted(method, { given, input, key, options });
+    const call = detachedCall(sameCall(method, key, input));
+    const query = { call, timeMs: access.owner.timeMs() };
+    return direct.read(to, query, options, (rest) =>
+      readRouted(method, { given, input: call.inputs[0], key, options: rest }),
+    );
+  } catch (error) {
+    return Promise.reject(asError(error));
+  }
+}
+
+/**
+ * The call as a replica on another node would get it, which shares nothing with its caller.
+ * @throws INVALID_ARGUMENT
+ */
+function detachedCall(call: Call): Call {
+  const [input] = call.inputs;
+  if (typeof input === 'string' || input === undefined) return call;
+  return valid(() => decodeCall(encodeBinaryCall(call) ?? encodeCall(call)));
+}
+
+async function readOnceParsed(
+  method: Method,
+  given: unknown,
+  parsing: PromiseLike<Parsed>,
+  options: ReadOptions,
+): Promise<unknown> {
+  // The schema may still fail after a bad timeout has ended the call.
+  watch(parsing, () => {});
+  const time = new CallTime(method.access.owner.timing, options);
+  const checked = await time.untilParsed(parsing);
+  return await read(method, given, time.rest(), checked);
+}
+
+async function readRouted(
+  method: Method,
+  pending: Omit<Pending<ReadOptions>, 'route'>,
+): Promise<unknown> {
+  const { access, name, operation } = method;
+  const { keys } = access;
+  const { given, input, key } = pending;
+  const time = new CallTime(access.owner.timing, pending.options);
+  if (!keys.isPlaced())
+    return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
+  const askAt = async (route: Route): Promise<unknown> => {
+    const options = time.rest();
+    const [call, rest] = isSettled(method, route)
+      ? [sameCall(method, key, input), options]
+      : await mixedCall(method, { route, key, given, input, options });
+    const { partitionId, answer } = await (access.firstCalls.isHeld(route)
+      ? access.firstCalls.afterWait(route, name, rest, (left) => ask(access, route, call, left))
+      : ask(access, route, call, rest));
+    if (answer.length > 1) return answer[1];
+    throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
+  };
+  const combine = operation.options?.combine;
+  if (combine === undefined) return askAt(routeOf(method, key));
+  for (let round = 1; ; round++) {
+    const ranges = keys.ranges();
+    const parts = await Promise.all(ranges.map(({ fromHash }) => askAt(keys.routeAt(fromHash))));
+    // Each part was read under the range that this node's map had for it then.
+    if (JSON.stringify(keys.ranges()) === JSON.stringify(ranges)) return combine(parts, input);
+    if (round === roundsMax) throw keepsMoving(ranges[0]?.partitionId ?? 0);
+  }
+}
+
+function keepsMoving(partitionId: PartitionId): KommanderError {
+  const reason = `its ranges changed during each of ${roundsMax} attempts to ask all partitions`;
+  return new KommanderError(`the service was not read, because ${reason}; try again`, {
+    code: 'PARTITION_BUSY',
+    details: { partitionId, reason },
+  });
+}

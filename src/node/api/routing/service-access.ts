@@ -1,0 +1,178 @@
+// What the commands and queries of a service on one node have in common: their input is parsed, and
+// their key finds the partition.
+
+import { invalidArgument } from '../../../base/errors.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Operation } from '../../../typed/commands/operations.ts';
+import { resultOf } from '../../../typed/commands/outcome.ts';
+import { type Parsed, parsed } from '../../../typed/commands/schema.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import { type Call, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
+import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
+import type { CallOptions, CommitResult, Route, WaitOptions } from '../../shared/index.ts';
+import { CallCounter } from '../../shared/index.ts';
+import type { Destination } from '../state/sessions.ts';
+import type { CallTime } from './call-time.ts';
+import type { Draw } from './drawn-keys.ts';
+import { FirstCalls } from './first-calls.ts';
+import type { MachineKeys } from './machine-keys.ts';
+import type { Owner } from './typed-handles.ts';
+
+/** One service on one node. */
+export interface ServiceAccess {
+  readonly owner: Owner;
+  readonly machine: object;
+  readonly keys: MachineKeys;
+  readonly versions: Versions;
+  /** The version that each partition was last seen in. No partition goes back. */
+  readonly reached: Map<PartitionId, number>;
+  readonly firstCalls: FirstCalls;
+}
+
+export interface Method {
+  readonly access: ServiceAccess;
+  readonly kind: 'commands' | 'queries';
+  readonly name: string;
+  readonly operation: Operation;
+  /** From this version on, the input of the newest version fits. */
+  readonly sameSince: number;
+  readonly counter: CallCounter;
+  /** What commands get as `context.caller`. */
+  readonly caller?: string;
+  /** Makes the caller's result of a command's outcome, which may be a `Failure`. */
+  readonly finish: (commit: CommitResult) => unknown;
+  /** Checks a command again whose schema has drawn another key than at first. */
+  readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
+}
+
+type Partitioned = Pick<Route, 'partitionId'>;
+
+const accesses = new WeakMap<Owner, WeakMap<object, ServiceAccess>>();
+
+/** @throws INVALID_ARGUMENT */
+export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
+  const ofOwner = accesses.get(owner) ?? new WeakMap<object, ServiceAccess>();
+  const known = ofOwner.get(machine as object);
+  if (known !== undefined) return known;
+  const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
+  if (definition?.commands === undefined)
+    throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
+  const keys = owner.keysOf(machine as object);
+  const versions = versionsOf(definition);
+  const access = {
+    owner,
+    machine: machine as object,
+    keys,
+    versions,
+    firstCalls: new FirstCalls(owner, keys, versions),
+    reached: new Map<PartitionId, number>(),
+  };
+  accesses.set(owner, ofOwner.set(machine as object, access));
+  return access;
+}
+
+export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[] {
+  return Array.from(access.versions.newest[kind], ([name, operation]) => {
+    const since = sameSince(access.versions, kind, name);
+    const counter = new CallCounter(access.owner.metering, access.machine, name);
+    return { access, kind, name, operation, counter, sameSince: since, finish: resultIn };
+  });
+}
+
+function resultIn({ result }: CommitResult): unknown {
+  return resultOf(result);
+}
+
+/** How often a call begins again because ranges or versions have changed. */
+export const roundsMax = 8;
+
+/** @throws INVALID_ARGUMENT */
+export function routeOf(
+  { access: { keys, versions }, name, operation }: Method,
+  key: string,
+): Route {
+  const isPartial =
+    operation.options?.key === undefined &&
+    keys.ranges().length > 1 &&
+    [...versions.newest.commands.values()].some(({ options }) => options?.key !== undefined);
+  if (!isPartial) return keys.route(key);
+  throw invalidArgument(
+    'machine',
+    `${name} has no key, but the state is spread over several partitions; give it a key`,
+  );
+}
+
+/** Whether the input of the newest version fits every version that the partition may be in. */
+export function isSettled(
+  { access: { versions, reached }, sameSince }: Method,
+  { partitionId }: Partitioned,
+  { idempotencyKey }: CallOptions = {},
+): boolean {
+  // If this node's code were too old, the partition would keep its refusal as the key's result.
+  if (sameSince === versions.oldest.number && idempotencyKey === undefined) return true;
+  return (reached.get(partitionId) ?? 0) >= sameSince;
+}
+
+export function sameCall(method: Method, key: string, input: unknown): Call {
+  const { access, name, sameSince, caller } = method;
+  const lastVersion = access.versions.newest.number;
+  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input], caller };
+}
+
+/**
+ * Where a call can go at once: its partition exists, and has a version that takes the newest input.
+ * Undefined for any other call.
+ */
+export function directDestination(method: Method, key: string): Destination | undefined {
+  const { keys, firstCalls } = method.access;
+  if (method.operation.options?.key === undefined && keys.ranges().length > 1) return undefined;
+  const to = keys.destinationOf(key);
+  return to !== undefined && isSettled(method, to) && !firstCalls.isHeld(to) ? to : undefined;
+}
+
+/**
+ * The entry of a command. Earlier releases would pass over the binary form, so it is written only
+ * behind the step `journal`, at which they stop.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export function encodedCall({ owner }: ServiceAccess, to: Partitioned, call: Call): Uint8Array {
+  try {
+    const isUpgraded = instanceOf(owner.machineOf(to.partitionId))?.isUpgraded === true;
+    return (isUpgraded ? encodeBinaryCall(call) : undefined) ?? encodeCall(call);
+  } catch (cause) {
+    return refuseInput(cause);
+  }
+}
+
+export function inTime<Value>(
+  time: CallTime<WaitOptions>,
+  parsing: Value | Promise<Value>,
+): Value | Promise<Value> {
+  return isThenable(parsing) ? time.untilParsed(parsing) : parsing;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
+  const parsing = valid(parsed, options?.input, given);
+  return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function valid<Given extends readonly unknown[], Value>(
+  make: (...given: Given) => Value,
+  ...given: Given
+): Value {
+  try {
+    return make(...given);
+  } catch (cause) {
+    return refuseInput(cause);
+  }
+}
+
+function refuseInput(cause: unknown): never {
+  throw refusedArgument('input', cause);
+}

@@ -1,0 +1,85 @@
+// Queries of services that run on this node's replica without bytes. Those that one round has made
+// readable run in one pass, after the turn: no code of the application runs inside the loop.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { asError } from '../../../base/thrown.ts';
+import { copyOf } from '../../../typed/data/copy.ts';
+import type { Instance } from '../../../typed/instance.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import { versionFailure } from '../../../typed/service/applying.ts';
+import { readProbe, Wait } from '../../shared/index.ts';
+import { refused } from '../machine-failed.ts';
+import { partitionMoved } from '../proposals/errors.ts';
+import { isAtVersion, routedVersion } from '../ranges/fence.ts';
+import type { Replicas } from '../state/context.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
+import type { QueryCaller, ReadableQuery } from '../state/reads.ts';
+import { knownIndex, type Read, submitWaiting } from './consistency.ts';
+import { isReadable } from './reads.ts';
+
+/** Runs a query once the replica is as recent as `read` asks. The read may move to the leader. */
+export function submitQuery(
+  replicas: Replicas,
+  partition: Partition,
+  read: Read,
+  caller: QueryCaller,
+): void {
+  const rangeVersion = routedVersion(replicas, partition.id);
+  const probe = readProbe(replicas);
+  const join = (): void => {
+    if (partition.reads.readable.push({ caller, rangeVersion, probe }) === 1)
+      queueMicrotask(() => runPass(replicas, partition));
+  };
+  const fail = (error: Error): void => {
+    probe.fail(error);
+    caller.fail(error);
+  };
+  const { deadlineMs, signal } = read;
+  const wait = new Wait(join, fail, { deadlineMs, signal, mayMove: true });
+  if (wait.isSettled) return;
+  try {
+    const index = knownIndex(replicas, partition, read);
+    if (isReadable(partition, index)) wait.succeed(undefined);
+    else submitWaiting(replicas, partition, wait, index ?? read.consistency);
+  } catch (error) {
+    wait.fail(asError(error));
+  }
+}
+
+function runPass(replicas: Replicas, partition: Partition): void {
+  const queries = partition.reads.readable.splice(0);
+  const instance = instanceOf(partition.machine);
+  const runAll = (): void => {
+    for (const query of queries) run(replicas, partition, instance, query);
+  };
+  if (queries.length > 1 && instance?.direct !== undefined) instance.direct.inOnePass(runAll);
+  else runAll();
+}
+
+/** Never throws. */
+function run(
+  replicas: Replicas,
+  partition: Partition,
+  instance: Instance<unknown> | undefined,
+  { caller, rangeVersion, probe }: ReadableQuery,
+): void {
+  if (!isAtVersion(partition, rangeVersion) || !replicas.partitions.has(partition.id)) {
+    const error = partitionMoved(partition.id);
+    probe.fail(error);
+    return caller.fail(error);
+  }
+  // A restore may have begun since the query became readable.
+  if (instance?.direct === undefined || instance.restoring !== undefined) return caller.fail();
+  probe.succeed(undefined);
+  const { call, timeMs } = caller.query;
+  try {
+    const answer = instance.direct.answer(call, timeMs);
+    if (answer.length > 1) return caller.resolve(copyOf(answer[1], instance.checkHeap));
+    const refusal = { command: call.name, partitionId: partition.id, version: answer[0] };
+    caller.fail(versionFailure(refusal).toError(false));
+  } catch (error) {
+    // The query has met a failure of this replica, which is no fault of its caller.
+    if (partition.stopped !== undefined || isUnusable(partition)) caller.fail();
+    else caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refused('query', error));
+  }
+}

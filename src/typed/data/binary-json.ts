@@ -1,0 +1,259 @@
+// A binary form of short JSON values (docs/internals/stored-formats.md#services). Reading it gives
+// what `JSON.parse` gives for the text of the same value, in a third of the time. Long values stay
+// text, which V8 reads faster than this code could.
+
+import { ByteReader, MalformedBytesError, writeVarint } from '../../base/bytes.ts';
+
+/** The first byte, with which neither JSON nor a table begins. */
+export const binaryTag = 1;
+
+export const binaryLimits = { bytesMax: 2_048, valuesMax: 64, depthMax: 8 } as const;
+
+const tags = {
+  null: 0,
+  false: 1,
+  true: 2,
+  /** A varint. */
+  whole: 3,
+  float: 4,
+  /** A varint length and that many bytes, as for `utf8`. */
+  ascii: 5,
+  utf8: 6,
+  /** The second text of the value once more. In a call that is the key, which most inputs have. */
+  again: 7,
+  /** A count of one byte, and the items. */
+  array: 8,
+  /** Pairs of a name and a value, and then 0. A name is a length of one byte, and ASCII. */
+  object: 9,
+} as const;
+
+/** Up to this length, a loop copies a text faster than Node.js does. */
+const loopLengthMax = 24;
+/** The most that a value needs besides its text. */
+const headBytes = 10;
+
+/** Values share a buffer, because one of their own would cost more than the encoding. */
+const slabBytes = 32_768;
+let slab = Buffer.alloc(0);
+let slabBuffer = slab.buffer;
+let slabUsed = 0;
+
+/** Undefined for a value beyond `binaryLimits`, and for any that is not plainly JSON. */
+export function binaryOf(value: unknown): Uint8Array | undefined {
+  if (slabUsed + binaryLimits.bytesMax > slab.length) {
+    slab = Buffer.alloc(slabBytes);
+    slabBuffer = slab.buffer;
+    slabUsed = 0;
+  }
+  // A getter of the value may encode another one, so the room is taken first.
+  const [buffer, start] = [slabBuffer, slabUsed];
+  const writer = new Writer(slab, start);
+  slabUsed = writer.end;
+  const isWritten = writer.tryValue(value, 0);
+  if (slabUsed === writer.end && slabBuffer === buffer) slabUsed = isWritten ? writer.at : start;
+  return isWritten ? new Uint8Array(buffer, start, writer.at - start) : undefined;
+}
+
+/** @throws MalformedBytesError */
+export function binaryIn(bytes: Uint8Array): unknown {
+  const reader = new Reader(bytes);
+  const value = reader.value(0);
+  if (reader.source.remaining === 0) return value;
+  throw new MalformedBytesError('bytes follow the value');
+}
+
+class Writer {
+  at: number;
+  readonly end: number;
+  readonly #bytes: Buffer;
+  #valueCount = 0;
+  #textCount = 0;
+  #again: string | undefined;
+
+  constructor(bytes: Buffer, start: number) {
+    bytes[start] = binaryTag;
+    this.#bytes = bytes;
+    this.at = start + 1;
+    this.end = start + binaryLimits.bytesMax;
+  }
+
+  tryValue(value: unknown, depth: number): boolean {
+    if (++this.#valueCount > binaryLimits.valuesMax || this.at + headBytes > this.end) return false;
+    if (typeof value === 'string') return this.#tryText(value);
+    if (typeof value === 'number') return this.#tryNumber(value);
+    if (typeof value === 'boolean' || value === null) {
+      this.#bytes[this.at++] = value === null ? tags.null : value ? tags.true : tags.false;
+      return true;
+    }
+    if (typeof value !== 'object' || depth === binaryLimits.depthMax) return false;
+    // The list at the top is the library's own.
+    if (depth > 0 && Object.getOwnPropertySymbols(value).length > 0) return false;
+    if (Array.isArray(value)) return this.#tryArray(value, depth + 1);
+    return Object.getPrototypeOf(value) === Object.prototype && this.#tryObject(value, depth + 1);
+  }
+
+  #tryNumber(number: number): boolean {
+    const bytes = this.#bytes;
+    // As in JSON, -0 becomes 0.
+    const isWhole = number >= 0 && Number.isSafeInteger(number);
+    bytes[this.at++] = isWhole ? tags.whole : tags.float;
+    this.at = isWhole ? writeVarint(bytes, this.at, number) : bytes.writeDoubleLE(number, this.at);
+    return Number.isFinite(number);
+  }
+
+  #tryText(text: string): boolean {
+    const bytes = this.#bytes;
+    const { at } = this;
+    if (text === this.#again) {
+      bytes[this.at++] = tags.again;
+      return true;
+    }
+    if (++this.#textCount === 2) this.#again = text;
+    if (at + headBytes + text.length > this.end) return false;
+    const length = text.length > loopLengthMax ? Buffer.byteLength(text) : text.length;
+    bytes[at] = tags.ascii;
+    this.at = writeVarint(bytes, at + 1, length);
+    if (text.length <= loopLengthMax && this.#tryAscii(text)) return true;
+    const utf8Length = text.length > loopLengthMax ? length : Buffer.byteLength(text);
+    if (utf8Length !== text.length) {
+      if (!text.isWellFormed() || at + headBytes + utf8Length > this.end) return false;
+      bytes[at] = tags.utf8;
+      this.at = writeVarint(bytes, at + 1, utf8Length);
+    }
+    this.at += bytes.write(text, this.at);
+    return true;
+  }
+
+  #tryAscii(text: string): boolean {
+    const bytes = this.#bytes;
+    const { at } = this;
+    for (let offset = 0; offset < text.length; offset++) {
+      const code = text.charCodeAt(offset);
+      if (code > 0x7f) return false;
+      bytes[at + offset] = code;
+    }
+    this.at += text.length;
+    return true;
+  }
+
+  #tryArray(items: readonly unknown[], depth: number): boolean {
+    const { length } = items;
+    if (length > binaryLimits.valuesMax || Object.getPrototypeOf(items) !== Array.prototype)
+      return false;
+    if (depth > 1 && Object.keys(items).length !== length) return false;
+    this.#bytes[this.at++] = tags.array;
+    this.#bytes[this.at++] = length;
+    for (let at = 0; at < length; at++) if (!this.tryValue(items[at], depth)) return false;
+    return true;
+  }
+
+  #tryObject(object: object, depth: number): boolean {
+    if ('toJSON' in object) return false;
+    this.#bytes[this.at++] = tags.object;
+    for (const name of Object.keys(object)) {
+      const item: unknown = object[name as keyof object];
+      if (item === undefined) continue;
+      if (!isPlainName(name) || this.at + headBytes + name.length > this.end) return false;
+      this.#bytes[this.at++] = name.length;
+      if (!this.#tryAscii(name) || !this.tryValue(item, depth)) return false;
+    }
+    if (this.at === this.end) return false;
+    this.#bytes[this.at++] = 0;
+    return true;
+  }
+}
+
+/** An assignment to an inherited name may make no property: `__proto__`, or any if it is frozen. */
+function isPlainName(name: string): boolean {
+  return name.length > 0 && name.length <= 0xff && !(name in Object.prototype);
+}
+
+/** The names of properties and commands that were read last, by a hash. */
+const knownNames: string[] = new Array<string>(256).fill('');
+
+class Reader {
+  readonly source: ByteReader;
+  #buffer: Buffer | undefined;
+  #textCount = 0;
+  #again: string | undefined;
+
+  constructor(bytes: Uint8Array) {
+    this.source = new ByteReader(bytes, 1);
+  }
+
+  value(depth: number): unknown {
+    const { source } = this;
+    const tag = source.uint8();
+    if (tag === tags.ascii || tag === tags.utf8) return this.#text(tag);
+    if (tag === tags.whole) return source.varint();
+    if (tag === tags.again && this.#again !== undefined) return this.#again;
+    if (tag <= tags.true) return tag === tags.null ? null : tag === tags.true;
+    if (tag === tags.float) return this.#float();
+    if (tag === tags.object && depth < binaryLimits.depthMax) return this.#object(depth + 1);
+    if (tag === tags.array && depth < binaryLimits.depthMax) return this.#array(depth + 1);
+    throw new MalformedBytesError(`the tag ${tag} is out of place`);
+  }
+
+  #text(tag: number): string {
+    const count = ++this.#textCount;
+    let text: string;
+    if (tag === tags.utf8) text = this.source.text();
+    else if (count === 1) text = this.#name(this.source.varint());
+    else text = this.#ascii(this.source.varint());
+    if (count === 2) this.#again = text;
+    return text;
+  }
+
+  /** Makes a text of its own: a part of a longer one would keep all of that in memory. */
+  #ascii(length: number): string {
+    const { source } = this;
+    source.skip(length);
+    return this.#asBuffer().toString('latin1', source.at - length, source.at);
+  }
+
+  #name(length: number): string {
+    const { source } = this;
+    const { bytes, at } = source;
+    const place = (length * 31 + (bytes[at] ?? 0) * 7 + (bytes[at + length - 1] ?? 0)) & 0xff;
+    const known = knownNames[place] as string;
+    let isKnown = known.length === length;
+    for (let offset = 0; isKnown && offset < length; offset++)
+      isKnown = known.charCodeAt(offset) === bytes[at + offset];
+    if (!isKnown) {
+      const name = this.#ascii(length);
+      if (length <= 0xff) knownNames[place] = name;
+      return name;
+    }
+    source.skip(length);
+    return known;
+  }
+
+  #float(): number {
+    this.source.skip(8);
+    const number = this.#asBuffer().readDoubleLE(this.source.at - 8);
+    if (Number.isFinite(number)) return number;
+    throw new MalformedBytesError('a number is not finite');
+  }
+
+  #array(depth: number): unknown[] {
+    const items: unknown[] = [];
+    for (let count = this.source.uint8(); count > 0; count--) items.push(this.value(depth));
+    return items;
+  }
+
+  #object(depth: number): object {
+    const object: Record<string, unknown> = {};
+    for (let length = this.source.uint8(); length > 0; length = this.source.uint8()) {
+      const name = this.#name(length);
+      if (name === '__proto__') throw new MalformedBytesError('a property has a reserved name');
+      object[name] = this.value(depth);
+    }
+    return object;
+  }
+
+  #asBuffer(): Buffer {
+    const { bytes } = this.source;
+    this.#buffer ??= Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    return this.#buffer;
+  }
+}
