@@ -411,10 +411,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The lease of a lock, a job or keys has ended, and another may hold them now. Stop the work that it protected.',
   ),
+  WORKFLOW_FAILED: entry(
+    false,
+    false,
+    'A run of a workflow has failed or was cancelled. `inspect` shows its steps, and `retry` lets a failed run go on.',
+  ),
   WAIT_TIMEOUT: entry(
     true,
     false,
-    'The lock was not free, or the queue had no item, within `timeoutMs`. Try again, or wait longer.',
+    "The lock was not free, the queue had no item, or a workflow's step, signal or result has not come, within `timeoutMs`. Try again, or wait longer.",
   ),
   STATE_FULL: entry(
     true,

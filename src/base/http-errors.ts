@@ -85,6 +85,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   COMMAND_REFUSED: 409,
   MACHINE_VERSION: 503,
   LEASE_LOST: 409,
+  WORKFLOW_FAILED: 409,
   WAIT_TIMEOUT: 423,
   STATE_FULL: 507,
   NOT_OFFERED: 501,

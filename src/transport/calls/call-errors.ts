@@ -90,6 +90,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   COMMAND_REFUSED: Code.FailedPrecondition,
   MACHINE_VERSION: Code.Unavailable,
   LEASE_LOST: Code.FailedPrecondition,
+  WORKFLOW_FAILED: Code.FailedPrecondition,
   WAIT_TIMEOUT: Code.DeadlineExceeded,
   STATE_FULL: Code.ResourceExhausted,
   NOT_OFFERED: Code.Unimplemented,
