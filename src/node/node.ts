@@ -8,6 +8,7 @@ import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
+import { systemClock } from '../time/system-clock.ts';
 import type { Owner } from './api/index.ts';
 import {
   awaitEntry,
@@ -118,6 +119,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     });
   const node: OwnNode = {
     nodeId: layers.settings.nodeId,
+    ...(layers.settings.clock !== systemClock && { clock: layers.settings.clock }),
     ...byId,
     ...machineMethods(() => owner, layers.settings, {
       ...byId,

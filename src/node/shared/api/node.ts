@@ -3,6 +3,7 @@
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
+import type { Clock } from '../../../ports/clock.ts';
 import type {
   CommittedEntry,
   MachineFactory,
@@ -277,6 +278,8 @@ export interface KommanderNode
     TimeMethods,
     TicketMethods {
   readonly nodeId: NodeId;
+  /** The option `clock`, for code that must keep the node's time in tests. Absent: `systemClock`. */
+  readonly clock?: Clock;
   /** The node's port, if it was opened with the option `http`. */
   readonly http?: NodeHttp;
 
