@@ -15,6 +15,9 @@ const unskippedMs = 1_000;
 /** Stops for timers. Further timers fire late, so that one which repeats itself quickly ends. */
 const stopsMax = 500;
 
+/** Milliseconds without a write after which nothing more is expected in answer to a timer. */
+const quietMs = 15;
+
 /** @throws INVALID_ARGUMENT */
 export async function advance(
   time: PacedTime,
@@ -30,7 +33,7 @@ export async function advance(
   };
   await runUntil(Math.min(endMs, now() + unskippedMs));
   for (let stopCount = 0; now() < endMs - unskippedMs; stopCount++) {
-    const idleMs = stopCount < stopsMax ? await fireDueTimers(time, hosts) : endMs;
+    const idleMs = stopCount < stopsMax ? await untilQuiet(time, hosts) : endMs;
     const skippedMs = Math.max(0, Math.min(idleMs, endMs - unskippedMs - now()));
     for (const host of hosts()) excuseLateness(host, skippedMs);
     time.skip(skippedMs);
@@ -57,4 +60,24 @@ async function firstDueMs(hosts: readonly Layers[]): Promise<number> {
     }
   }
   return firstMs;
+}
+
+/** As `fireDueTimers`, but a worker or consumer can answer them, and so set further timers. */
+async function untilQuiet(time: PacedTime, hosts: () => readonly Layers[]): Promise<number> {
+  const entryCount = (): number =>
+    hosts()
+      .flatMap(({ replicas }) => [...replicas.partitions.values()])
+      .reduce((sum, { applying }) => sum + applying.lastApplied, 0);
+  const endMs = time.clock.monotonicMs() + unskippedMs;
+  if (
+    (await fireDueTimers(time, hosts)) === Number.POSITIVE_INFINITY &&
+    time.clock.monotonicMs() >= endMs
+  )
+    return Number.POSITIVE_INFINITY;
+  for (let calmMs = 0; calmMs < quietMs && time.clock.monotonicMs() < endMs; ) {
+    const before = entryCount();
+    const stepMs = await time.step();
+    calmMs = entryCount() === before ? calmMs + stepMs : 0;
+  }
+  return fireDueTimers(time, hosts);
 }
