@@ -1,0 +1,115 @@
+// The public types of what `openWorkflows` returns.
+
+import type { Workflow } from './definition.ts';
+import type { RunStatus } from './service/state.ts';
+import type { RunCounts, RunDetails, RunSummary } from './service/views.ts';
+
+export interface WaitOptions {
+  /** Ends the wait with WAIT_TIMEOUT; the run goes on. Default: none. */
+  readonly timeoutMs?: number | undefined;
+  /** Ends the wait with ABORTED; the run goes on. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface StartOptions {
+  /**
+   * Up to 256 characters. While a run of the workflow with this id is kept, a start with the same
+   * input starts nothing. Default: a new UUID.
+   */
+  readonly id?: string | undefined;
+}
+
+export interface ListOptions {
+  readonly workflow?: string | undefined;
+  readonly status?: RunStatus | undefined;
+  /** 1 … 1,000. Default: 100. */
+  readonly limit?: number | undefined;
+  /** The `cursor` of the last run of the page before. */
+  readonly before?: string | undefined;
+}
+
+export interface WorkerOptions {
+  /** How many runs it works on at one time: 1 … 10,000. Waiting runs do not count. Default: 100. */
+  readonly concurrency?: number;
+  /**
+   * Milliseconds of silence after which other workers take its runs: 2,000 … 3,600,000. A step may
+   * take any time, unless it blocks the process. Default: 6,000.
+   */
+  readonly leaseMs?: number;
+  /**
+   * Gets the error of each failed attempt, and why a run has failed or is stuck. Without a run, it
+   * gets why the service cannot be reached, which is a warning by default. The worker goes on.
+   */
+  readonly onError?: (
+    error: unknown,
+    run?: { readonly workflow: string; readonly id: string; readonly step?: string | undefined },
+  ) => void;
+}
+
+export interface Worker {
+  /**
+   * Begins no further step, waits for those that run, and hands its runs to other workers. After
+   * `timeoutMs` (30,000) it aborts the steps instead, and their runs go on when the lease ends.
+   */
+  stop(options?: { readonly timeoutMs?: number }): Promise<void>;
+}
+
+/** A workflow, or its name. */
+type Named<Input = never, Result = unknown> = Workflow<Input, Result> | string;
+
+type Given<Input, Options> = undefined extends Input
+  ? [input?: Input, options?: Options]
+  : [input: Input, options?: Options];
+
+/** A call that names a run fails with COMMAND_REFUSED and the refusal NO_SUCH_RUN if none is kept. */
+export interface Workflows extends AsyncDisposable {
+  /** Starts a worker. Start one in every process that is to share the work. */
+  work(workflows: readonly Workflow[], options?: WorkerOptions): Worker;
+  /**
+   * Resolves with the run's id once the start is durable.
+   *
+   * @throws COMMAND_REFUSED with the refusal OTHER_INPUT: a run has this id and another input
+   */
+  start<Input = unknown>(
+    workflow: Named<Input>,
+    ...given: Given<NoInfer<Input>, StartOptions>
+  ): Promise<string>;
+  /** `start` and `result` in one. */
+  run<Input = unknown, Result = unknown>(
+    workflow: Named<Input, Result>,
+    ...given: Given<NoInfer<Input>, StartOptions & WaitOptions>
+  ): Promise<Result>;
+  /** Waits for the end of a run. @throws WORKFLOW_FAILED, WAIT_TIMEOUT, ABORTED */
+  result<Result>(
+    workflow: Named<never, Result>,
+    id: string,
+    options?: WaitOptions,
+  ): Promise<Result>;
+  /** Gives data to one `waitFor`. @throws COMMAND_REFUSED with RUN_ENDED or TOO_MANY_SIGNALS */
+  signal(workflow: Named, id: string, name: string, data?: unknown): Promise<void>;
+  /**
+   * Has a run undo its steps and end. With `force`, it ends at once, without undos and without a
+   * worker. Resolves with false if it had ended.
+   */
+  cancel(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
+  /**
+   * Lets a failed or stuck run go on, and resolves with whether it was one. The step that failed
+   * and those that were undone run again. If an undo has failed, only that does.
+   */
+  retry(workflow: Named, id: string): Promise<boolean>;
+  /** Deletes a run, and frees its id. Resolves with false if it has not ended. */
+  remove(workflow: Named, id: string): Promise<boolean>;
+  /** A run with its steps; undefined if none is kept. */
+  inspect(workflow: Named, id: string): Promise<RunDetails | undefined>;
+  /** Newest first. It looks at all runs, so keep it rare where there are very many. */
+  list(options?: ListOptions): Promise<RunSummary[]>;
+  /** How many runs each workflow has in each status. */
+  counts(): Promise<RunCounts[]>;
+  /**
+   * Replays all unfinished runs with these workflows, and gives those that would be stuck or fail,
+   * each with the reason as its `error`. It runs no step, and writes nothing.
+   */
+  check(workflows: readonly Workflow[]): Promise<RunSummary[]>;
+  /** Stops the workers, and ends all waits with NODE_CLOSED. Call it before you close the node. */
+  close(options?: { readonly timeoutMs?: number }): Promise<void>;
+}

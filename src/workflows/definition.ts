@@ -1,0 +1,107 @@
+// A workflow as the application writes it, and what its function is given.
+
+import * as v from 'valibot';
+import { checkOptions } from './options.ts';
+import { stepName, workflowName, workflowNames } from './service/inputs.ts';
+import { invalid } from './values.ts';
+
+/** Milliseconds, or a number with a unit, such as `'30s'` or `'14d'`. */
+export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+
+export interface StepContext {
+  /** The same in every attempt and on every worker. Pass it on, so that a repetition is ignored. */
+  readonly idempotencyKey: string;
+  /** Aborted at the timeout, when the worker has lost the run, and when the run is cancelled. */
+  readonly signal: AbortSignal;
+  /** Counts from 1. An attempt that was lost with its worker does not count. */
+  readonly attempt: number;
+}
+
+export interface StepOptions<Result = unknown> {
+  /** How often the step is tried: 1 … 10,000. Default: 5. */
+  readonly attempts?: number;
+  /** The wait after the first failed attempt. It doubles, up to an hour. Default: `'1s'`. */
+  readonly backoff?: Duration;
+  /** Whether an error deserves another attempt. Default: every error does. */
+  readonly retryIf?: (error: unknown) => boolean;
+  /** After this time an attempt has failed with WAIT_TIMEOUT. Default: none. */
+  readonly timeout?: Duration;
+  /**
+   * Runs, with the same options, if the step has succeeded and the run then fails or is cancelled.
+   * A cancellation does not abort such a step, because its outcome would be unknown.
+   */
+  readonly undo?: (result: Result, context: StepContext) => unknown;
+  /** Lets the step call commands of services, because a repetition of these does no harm. */
+  readonly idempotent?: boolean;
+}
+
+/** Each call needs a name of its own within the run, of up to 200 characters. */
+export interface Flow {
+  /** The id of the run. */
+  readonly id: string;
+  /**
+   * Runs `work` at least once, and stores its result. After its last attempt, it rejects with an
+   * error that has the `name`, `message` and `code` of the one that was thrown.
+   */
+  step<Result>(
+    this: void,
+    name: string,
+    work: (context: StepContext) => Result,
+    options?: StepOptions<Awaited<Result>>,
+  ): Promise<Awaited<Result>>;
+  sleep(this: void, name: string, until: Duration | Date): Promise<void>;
+  /**
+   * The data of the next signal with this name, or with the name `signal`. It may have come earlier.
+   *
+   * @throws WAIT_TIMEOUT
+   */
+  waitFor<Data = unknown>(
+    this: void,
+    name: string,
+    options?: { readonly timeout?: Duration; readonly signal?: string },
+  ): Promise<Data>;
+  /** Whether this run has passed this place before the code had a step with this name. */
+  hasPassed(this: void, name: string): boolean;
+}
+
+export interface WorkflowOptions {
+  /** Identifies the workflow's runs, so it must stay the same. */
+  readonly name: string;
+  /** The names of steps and waits that unfinished runs may have, but the code no longer has. */
+  readonly removed?: readonly string[];
+}
+
+export interface Workflow<Input = never, Result = unknown> extends WorkflowOptions {
+  readonly kind: 'workflow';
+  readonly body: (flow: Flow, input: Input) => Promise<Result>;
+}
+
+/**
+ * Defines a workflow. `body` runs again whenever another worker goes on with a run, so all I/O,
+ * time and chance belong into its steps.
+ *
+ * @throws INVALID_OPTION, INVALID_ARGUMENT
+ */
+export function defineWorkflow<Input = void, Result = void>(
+  nameOrOptions: string | WorkflowOptions,
+  body: (flow: Flow, input: Input) => Promise<Result>,
+): Workflow<Input, Result> {
+  const options = typeof nameOrOptions === 'string' ? { name: nameOrOptions } : nameOrOptions;
+  if (typeof body !== 'function' || options?.name === undefined)
+    throw invalid('defineWorkflow takes a name, or options with a name, and then a function');
+  checkOptions('a workflow', options, {
+    name: [workflowName, workflowNames],
+    removed: [v.array(stepName), 'a list of names'],
+  });
+  return Object.freeze({ ...options, kind: 'workflow', body });
+}
+
+/** @throws INVALID_ARGUMENT */
+export function byName(workflows: readonly Workflow[]): Map<string, Workflow> {
+  if (!Array.isArray(workflows) || !workflows.every((each: Workflow) => each?.kind === 'workflow'))
+    throw invalid('give a list of results of defineWorkflow');
+  const named = new Map(workflows.map((each: Workflow) => [each.name, each]));
+  const twin = workflows.find((each: Workflow) => named.get(each.name) !== each) as Workflow;
+  if (twin !== undefined) throw invalid(`two workflows have the name ${twin.name}`);
+  return named;
+}

@@ -1,0 +1,130 @@
+// The way to the service, on a node or through the client, and the one subscription by which
+// workers and callers learn what happens there.
+
+import type { Client } from '../client/with-recipes.ts';
+import {
+  type Clock,
+  isKommanderError,
+  type KommanderNode,
+  type ServiceHandle,
+  systemClock,
+} from '../index.ts';
+import type { Ending } from './service/inputs.ts';
+import { workflowMachine } from './service/machine.ts';
+import type { Entry } from './service/state.ts';
+import type { Backlog, Script, Tail } from './service/views.ts';
+import { invalid } from './values.ts';
+
+type Machine = typeof workflowMachine;
+
+export type News =
+  | { readonly name: 'ready' | 'arrived'; readonly key: string; readonly data: string }
+  | { readonly name: 'ended'; readonly data: Ending }
+  /** Comes for each partition when the subscription begins: events may have been missed. */
+  | { readonly name: 'begun'; readonly data: readonly Backlog[] }
+  | { readonly name: 'error'; readonly data: unknown };
+
+type Items = AsyncIterable<{
+  readonly event?: News | undefined;
+  readonly state?: { readonly answer: readonly Backlog[] } | undefined;
+}>;
+
+/** Milliseconds after a failure before the next attempt. */
+export const pauseMs = 500;
+/** An unused subscription stays this long, because another call often follows. */
+const lingerMs = 1_000;
+
+export class Link {
+  readonly service: ServiceHandle<Machine>;
+  readonly clock: Clock;
+  readonly #subscribe: (signal: AbortSignal) => Items;
+  readonly #onClosed: () => void;
+  readonly #listeners = new Set<(news: News) => void>();
+  #subscription: AbortController | undefined;
+  #isLingering = false;
+
+  /** @param onClosed is called when the node or client turns out to be closed */
+  constructor(source: KommanderNode | Client, name: string, onClosed: () => void) {
+    if (typeof source?.service !== 'function')
+      throw invalid('give openWorkflows a node or a client');
+    const from = { query: 'backlogs' } as const;
+    this.#onClosed = onClosed;
+    if ('nodeId' in source) {
+      this.service = source.service(workflowMachine);
+      this.clock = source.clock ?? systemClock;
+      this.#subscribe = (signal) => source.subscribe(workflowMachine, { from, signal });
+    } else {
+      this.service = source.service<Machine>(name) as ServiceHandle<Machine>;
+      this.clock = systemClock;
+      this.#subscribe = (signal) => source.subscribe<Machine, 'backlogs'>(name, { from, signal });
+    }
+  }
+
+  /** @returns what ends it */
+  listen(listener: (news: News) => void): () => void {
+    this.#listeners.add(listener);
+    if (this.#subscription === undefined) this.beginAnew();
+    return () => {
+      this.#listeners.delete(listener);
+      if (this.#listeners.size > 0 || this.#isLingering) return;
+      this.#isLingering = true;
+      this.clock.setTimer(lingerMs, () => {
+        this.#isLingering = false;
+        if (this.#listeners.size === 0) this.close();
+      });
+    };
+  }
+
+  /** Gives all listeners `begun` again. */
+  beginAnew(): void {
+    this.close();
+    if (this.#listeners.size === 0) return;
+    this.#subscription = new AbortController();
+    void this.#follow(this.#subscription.signal);
+  }
+
+  close(): void {
+    this.#subscription?.abort();
+    this.#subscription = undefined;
+  }
+
+  tell(news: News): void {
+    for (const listener of this.#listeners) listener(news);
+  }
+
+  /** The entries of a history from `from` to the end of a tail. Undefined if the run is gone. */
+  async entriesOf(
+    { run, stamp }: Pick<Script, 'run' | 'stamp'>,
+    from: number,
+    { length, entries }: Tail,
+  ): Promise<Entry[] | undefined> {
+    const tailAt = length - entries.length;
+    let missing: Entry[] = [];
+    while (from + missing.length < tailAt) {
+      const page = await this.service.history({ run, from: from + missing.length });
+      if (page?.stamp !== stamp || page.entries.length === 0) return undefined;
+      missing = missing.concat(page.entries).slice(0, tailAt - from);
+    }
+    return missing.concat(entries.slice(Math.max(0, from - tailAt)));
+  }
+
+  /** Never rejects. */
+  async #follow(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        for await (const { event, state } of this.#subscribe(signal))
+          this.tell(event ?? { name: 'begun', data: state?.answer ?? [] });
+      } catch (error) {
+        if (signal.aborted) return;
+        if (isClosed(error)) return this.#onClosed();
+        if (isKommanderError(error, 'CURSOR_GONE')) continue;
+        this.tell({ name: 'error', data: error });
+      }
+      await new Promise<void>((resolve) => this.clock.setTimer(pauseMs, resolve));
+    }
+  }
+}
+
+export function isClosed(error: unknown): boolean {
+  return isKommanderError(error, 'NODE_CLOSED') || isKommanderError(error, 'NODE_REMOVED');
+}

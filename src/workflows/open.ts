@@ -1,0 +1,158 @@
+// `openWorkflows`: the calls of an application, and the workers beside them.
+
+import { randomUUID } from 'node:crypto';
+import * as v from 'valibot';
+import type { Client } from '../client/with-recipes.ts';
+import { isKommanderError, KommanderError, type KommanderNode } from '../index.ts';
+import type { Workflows } from './api.ts';
+import { byName, type Workflow } from './definition.ts';
+import { Link } from './link.ts';
+import { checkOptions, type Rule, whole } from './options.ts';
+import { Results } from './results.ts';
+import type { Started } from './service/operating.ts';
+import { keyOf, type RunName } from './service/state.ts';
+import type { RunSummary } from './service/views.ts';
+import { invalid, stored } from './values.ts';
+import { Replay } from './worker/replay.ts';
+import { RunWorker } from './worker/worker.ts';
+
+const startRules: Record<string, Rule> = { id: [v.string(), 'a text'] };
+const waitRules: Record<string, Rule> = {
+  timeoutMs: whole(1, Number.MAX_SAFE_INTEGER),
+  signal: [v.looseObject({ aborted: v.boolean() }), 'an AbortSignal'],
+};
+const runRules = { ...startRules, ...waitRules };
+
+/**
+ * Starts, watches and runs workflows. The nodes need `workflowMachine` in their `machines`.
+ *
+ * @param options.service the name that it has there, for a client. Default: `workflows`
+ * @throws INVALID_ARGUMENT, INVALID_OPTION
+ */
+export function openWorkflows(
+  source: KommanderNode | Client,
+  options: { readonly service?: string } = {},
+): Workflows {
+  checkOptions('openWorkflows', options, { service: [v.string(), 'a text'] });
+  const link = new Link(source, options.service ?? 'workflows', () => void close({ timeoutMs: 0 }));
+  const { service } = link;
+  const results = new Results(link);
+  const workers = new Set<RunWorker>();
+  let isClosed = false;
+
+  function named(workflow: Workflow | string, id: string): RunName {
+    if (isClosed) throw closedError();
+    const name = typeof workflow === 'string' ? workflow : workflow?.name;
+    if (typeof name === 'string' && typeof id === 'string') return { workflow: name, id };
+    throw invalid('give a workflow or its name, and then the id of a run');
+  }
+
+  async function start(name: RunName, given: unknown): Promise<Started> {
+    const { value: input } = stored('the input', given);
+    const worker = [...workers].find((each) => each.hasPlaceFor(name.workflow));
+    return await explained(name, worker?.start(name, input) ?? service.start({ ...name, input }));
+  }
+
+  async function close(patience?: { readonly timeoutMs?: number }): Promise<void> {
+    await Promise.all(Array.from(workers, (worker) => worker.stop(patience)));
+    isClosed = true;
+    results.fail(closedError());
+    link.close();
+  }
+
+  const workflows: Workflows = {
+    work(all, given = {}) {
+      if (isClosed) throw closedError();
+      const worker: RunWorker = new RunWorker(link, byName(all), given, () =>
+        workers.delete(worker),
+      );
+      workers.add(worker);
+      return { stop: (patience) => worker.stop(patience) };
+    },
+    async start(workflow, ...[input, given = {}]) {
+      checkOptions('start', given, startRules);
+      const name = named(workflow, given.id ?? randomUUID());
+      await start(name, input);
+      return name.id;
+    },
+    async run(workflow, ...[input, given = {}]) {
+      checkOptions('run', given, runRules);
+      const name = named(workflow, given.id ?? randomUUID());
+      return (await results.wait(keyOf(name), given, () => start(name, input))) as never;
+    },
+    async result(workflow, id, given = {}) {
+      checkOptions('result', given, waitRules);
+      const name = named(workflow, id);
+      return (await results.wait(keyOf(name), given, () => service.progress(name))) as never;
+    },
+    async signal(workflow, id, signal, given) {
+      const name = named(workflow, id);
+      const { value: data } = stored('the data of the signal', given);
+      await explained(name, service.signal({ ...name, name: signal, data }));
+    },
+    async cancel(workflow, id, given = {}) {
+      checkOptions('cancel', given, { force: [v.boolean(), 'true or false'] });
+      const name = named(workflow, id);
+      return await explained(name, service.cancel({ ...name, force: given.force }));
+    },
+    retry: async (workflow, id) => explained({ id }, service.retry(named(workflow, id))),
+    remove: async (workflow, id) => explained({ id }, service.remove(named(workflow, id))),
+    inspect: async (workflow, id) => service.inspect(named(workflow, id)),
+    list: (listing) => service.list(listing),
+    counts: () => service.counts(),
+    check: (all) => check(link, all),
+    close,
+    [Symbol.asyncDispose]: () => close(),
+  };
+  return workflows;
+}
+
+const explanations: Readonly<Record<string, string>> = {
+  OTHER_INPUT: 'was started with another input; give the new run another id',
+  NO_SUCH_RUN: 'was never started, or is no longer kept',
+  RUN_ENDED: 'has ended, and takes no signal',
+  TOO_MANY_SIGNALS: 'has too many signals that it has not waited for',
+};
+
+async function explained<Result>({ id }: { id: string }, call: Promise<Result>): Promise<Result> {
+  try {
+    return await call;
+  } catch (error) {
+    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+    const { code, details } = error;
+    throw new KommanderError(`the run "${id}" ${explanations[details.refusal]}`, { code, details });
+  }
+}
+
+function closedError(): KommanderError {
+  return new KommanderError('the workflows, or their node or client, are closed', {
+    code: 'NODE_CLOSED',
+    mayHaveCommitted: false,
+  });
+}
+
+async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]> {
+  const workflows = byName(all);
+  const problemOf = async (run: RunSummary): Promise<string | undefined> => {
+    const workflow = workflows.get(run.workflow);
+    if (workflow === undefined) return `the code has no workflow ${run.workflow}`;
+    const script = await link.service.script({ workflow: run.workflow, id: run.id });
+    const entries = script && (await link.entriesOf(script, 0, script));
+    if (script === undefined || entries === undefined) return undefined;
+    const replay = new Replay(workflow, script);
+    for (const entry of entries) replay.note(entry);
+    await replay.advance();
+    return replay.mismatch() ?? (replay.stop ? undefined : replay.mistake?.error.message);
+  };
+  const found = new Map<string, RunSummary>();
+  for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {
+    let page = await link.service.list({ status, limit: 1_000 });
+    while (page.length > 0) {
+      const errors = await Promise.all(page.map(problemOf));
+      for (const [at, run] of page.entries())
+        if (errors[at] !== undefined) found.set(run.cursor, { ...run, error: errors[at] });
+      page = await link.service.list({ status, limit: 1_000, before: page.at(-1)?.cursor });
+    }
+  }
+  return [...found.values()];
+}

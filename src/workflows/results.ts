@@ -1,0 +1,140 @@
+// The callers that wait for the end of a run. Most learn of it from an event, or from the worker
+// beside them, and ask nothing.
+
+import { isKommanderError, KommanderError } from '../index.ts';
+import type { WaitOptions } from './api.ts';
+import { type Link, type News, pauseMs } from './link.ts';
+import type { Ending } from './service/inputs.ts';
+import type { Started } from './service/operating.ts';
+import { nameOf } from './service/state.ts';
+import { stored } from './values.ts';
+
+interface Waiter {
+  readonly run: string;
+  /** Undefined until the first answer. An event with another stamp is of another life of the id. */
+  stamp: string | undefined;
+  /** An event may have passed before the first answer. */
+  mustAsk: boolean;
+  readonly end: (ending: Ending | { readonly thrown: unknown }) => void;
+}
+
+export class Results {
+  readonly #link: Link;
+  readonly #waiters = new Map<string, Set<Waiter>>();
+  #stopListening: (() => void) | undefined;
+
+  constructor(link: Link) {
+    this.#link = link;
+  }
+
+  /** @param begin starts the run, or asks for it */
+  wait(
+    run: string,
+    options: WaitOptions,
+    begin: () => Promise<Started | undefined>,
+  ): Promise<unknown> {
+    const { timeoutMs, signal } = options;
+    if (signal?.aborted) return Promise.reject(aborted(run, signal));
+    return new Promise((resolve, reject) => {
+      const waiters = this.#waiters.get(run) ?? new Set();
+      const end: Waiter['end'] = (ending) => {
+        if (!waiters.delete(waiter)) return;
+        if (waiters.size === 0) this.#forget(run);
+        timer?.cancel();
+        signal?.removeEventListener('abort', onAbort);
+        if ('thrown' in ending) reject(ending.thrown as Error);
+        else if (ending.status === 'completed') resolve(stored('the result', ending.result).value);
+        else reject(failureOf(ending));
+      };
+      const onAbort = (): void => end({ thrown: aborted(run, signal) });
+      const onTimeout = (): void => end({ thrown: timedOut(run, timeoutMs) });
+      const timer =
+        timeoutMs === undefined ? undefined : this.#link.clock.setTimer(timeoutMs, onTimeout);
+      const waiter: Waiter = { run, stamp: undefined, mustAsk: false, end };
+      signal?.addEventListener('abort', onAbort);
+      this.#waiters.set(run, waiters.add(waiter));
+      this.#stopListening ??= this.#link.listen((news) => this.#hear(news));
+      begin().then(
+        (answer) => this.#note(waiter, answer),
+        (thrown: unknown) => end({ thrown }),
+      );
+    });
+  }
+
+  fail(thrown: unknown): void {
+    for (const waiter of this.#all()) waiter.end({ thrown });
+  }
+
+  #all(): Waiter[] {
+    return [...this.#waiters.values()].flatMap((waiters) => [...waiters]);
+  }
+
+  #forget(run: string): void {
+    this.#waiters.delete(run);
+    if (this.#waiters.size > 0) return;
+    this.#stopListening?.();
+    this.#stopListening = undefined;
+  }
+
+  #hear({ name, data }: News): void {
+    if (name === 'begun') for (const waiter of this.#all()) this.#ask(waiter);
+    else if (name === 'error' && !passes(data)) this.fail(data);
+    else if (name === 'ended')
+      for (const waiter of this.#waiters.get(data.run) ?? []) {
+        if (waiter.stamp === data.stamp && !data.isPartial) waiter.end(data);
+        else this.#ask(waiter);
+      }
+  }
+
+  #note(waiter: Waiter, answer: Started | undefined): void {
+    if (answer === undefined) return waiter.end({ thrown: noSuchRun(waiter.run) });
+    if (answer.ending !== undefined) return waiter.end(answer.ending);
+    waiter.stamp = answer.stamp;
+    if (waiter.mustAsk) this.#ask(waiter);
+  }
+
+  #ask(waiter: Waiter): void {
+    waiter.mustAsk = waiter.stamp === undefined;
+    if (waiter.mustAsk || !this.#waiters.get(waiter.run)?.has(waiter)) return;
+    this.#link.service.progress(nameOf(waiter.run)).then(
+      (answer) => this.#note(waiter, answer),
+      (thrown: unknown) => {
+        if (passes(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#ask(waiter));
+        else waiter.end({ thrown });
+      },
+    );
+  }
+}
+
+/** Whether waiting may cure an error. */
+export function passes(error: unknown): boolean {
+  return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
+}
+
+function failureOf({ run, status, error }: Ending): KommanderError {
+  const { workflow, id } = nameOf(run);
+  const what = status === 'cancelled' ? 'was cancelled' : `has failed: ${error}`;
+  return new KommanderError(`the run ${run} ${what}`, {
+    code: 'WORKFLOW_FAILED',
+    details: { workflow, runId: id, runStatus: status },
+  });
+}
+
+function noSuchRun(run: string): KommanderError {
+  return new KommanderError(`there is no run ${run}: it was never started, or is no longer kept`, {
+    code: 'COMMAND_REFUSED',
+    details: { refusal: 'NO_SUCH_RUN' },
+  });
+}
+
+function aborted(run: string, signal: AbortSignal | undefined): KommanderError {
+  const message = `the wait for the run ${run} was aborted`;
+  return new KommanderError(message, { code: 'ABORTED', cause: signal?.reason });
+}
+
+function timedOut(run: string, timeoutMs: number | undefined): KommanderError {
+  return new KommanderError(
+    `the run ${run} has not ended within ${timeoutMs} ms, and goes on; inspect shows what it waits for`,
+    { code: 'WAIT_TIMEOUT', details: { timeoutMs }, mayHaveCommitted: true },
+  );
+}

@@ -1,0 +1,88 @@
+// The service that keeps the runs. It knows nothing of their code, so that deployments of workflows
+// need no version of it.
+
+import { command, defineMachine, query, type Refusal } from '../../index.ts';
+import { inputs, listing } from './inputs.ts';
+import { cancel, remove, retry, signal, start } from './operating.ts';
+import { type Context, events, type Turn } from './runs.ts';
+import { keyOf, type Run, type RunName, type State, shardIn, shardOf } from './state.ts';
+import {
+  added,
+  type Backlog,
+  backlogsOf,
+  countsOf,
+  detailsOf,
+  endingOf,
+  listOf,
+  newest,
+  pageOf,
+  scriptOf,
+} from './views.ts';
+import { check, due, renew, review, save, take } from './working.ts';
+
+type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
+
+function inShard<Input, Result>(
+  work: (turn: Turn, input: Input) => Result,
+): Handler<Input, Result> {
+  return (state, input, context) => work({ shard: shardIn(state, context.key), context }, input);
+}
+
+function withRun<Input extends RunName, Result>(
+  work: (turn: Turn, run: Run, input: Input) => Result,
+): Handler<Input, Result | Refusal<'NO_SUCH_RUN', undefined>> {
+  return (state, input, context) => {
+    const run = runIn(state, keyOf(input));
+    if (run === undefined) return context.refuse('NO_SUCH_RUN');
+    return work({ shard: shardIn(state, context.key), context }, run, input);
+  };
+}
+
+function runIn(state: State, key: string): Run | undefined {
+  return state.get(shardOf(key))?.runs.get(key);
+}
+
+function ofRun<View>(view: (run: Run) => View): (state: State, name: RunName) => View | undefined {
+  return (state, name) => {
+    const run = runIn(state, keyOf(name));
+    return run && view(run);
+  };
+}
+
+/** Give it to every node, under the name `workflows` in the option `machines`. */
+export const workflowMachine = defineMachine({
+  initial: (): State => new Map(),
+  keyed: true,
+  events,
+  publicEvents: ['ready', 'arrived', 'ended'],
+  // A listener that falls behind begins again with the state.
+  journal: { keptMs: 5_000 },
+  commands: {
+    start: command(inputs.start, inShard(start)),
+    signal: command(inputs.signal, withRun(signal)),
+    cancel: command({ ...inputs.cancel, frees: true }, withRun(cancel)),
+    retry: command(inputs.named, withRun(retry)),
+    remove: command({ ...inputs.named, frees: true }, withRun(remove)),
+    take: command(inputs.take, inShard(take)),
+    save: command(inputs.save, inShard(save)),
+    renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
+    review: command(inputs.review, inShard(review)),
+    check: command({ key: (shard: string) => shard }, inShard(check)),
+    due: command({ key: ({ run }: { run: string; name: string }) => shardOf(run) }, inShard(due)),
+  },
+  queries: {
+    inspect: query(inputs.named, ofRun(detailsOf)),
+    script: query(inputs.named, ofRun(scriptOf)),
+    progress: query(
+      inputs.named,
+      ofRun((run) => ({ stamp: run.stamp, ending: endingOf(run) })),
+    ),
+    history: query(inputs.history, (state: State, { run: key, from }) => {
+      const run = runIn(state, key);
+      return run && { stamp: run.stamp, entries: pageOf(run, from) };
+    }),
+    list: query({ input: listing, combine: newest, public: true }, listOf),
+    counts: query({ combine: added, public: true }, countsOf),
+    backlogs: query({ combine: (parts: Backlog[][]) => parts.flat(), public: true }, backlogsOf),
+  },
+});

@@ -1,0 +1,266 @@
+// A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
+// renews its lease, and those in long steps are renewed together.
+
+import type { Timer } from '../../index.ts';
+import type { WorkerOptions } from '../api.ts';
+import type { Workflow } from '../definition.ts';
+import { isClosed, type Link, type News, pauseMs } from '../link.ts';
+import { aFunction, checkOptions, whole } from '../options.ts';
+import { leaseMsMax } from '../service/inputs.ts';
+import type { Started } from '../service/operating.ts';
+import { keyOf, limits, nameOf, type RunName, shardOf } from '../service/state.ts';
+import type { Claim } from '../service/views.ts';
+import { problemOf } from '../values.ts';
+import { Execution, type Host } from './execution.ts';
+import { presentStep } from './tasks.ts';
+
+/** The waiting runs whose functions a worker keeps, so that they go on without a replay. */
+export const parkedLimits = { countMax: 1_000, sizeMax: 64 * 1_048_576 } as const;
+/** How often a worker looks at its leases in the time of one. */
+const looksPerLease = 12;
+
+export class RunWorker implements Host {
+  readonly link: Link;
+  readonly leaseMs: number;
+  readonly #workflows: ReadonlyMap<string, Workflow>;
+  readonly #onError: WorkerOptions['onError'];
+  readonly #held = new Map<string, Execution>();
+  /** The one that has waited for longest comes first. */
+  readonly #parked = new Map<string, Execution>();
+  #parkedSize = 0;
+  /** The shards that may have ready runs, in the order of their turns. */
+  readonly #hinted = new Set<string>();
+  readonly #renewing = new Set<string>();
+  readonly #reviewed = new Set<string>();
+  readonly #concurrency: number;
+  /** The places of runs, and of claims that are under way. */
+  #usedCount = 0;
+  #lookTimer: Timer | undefined;
+  #warnedMs = -Infinity;
+  #stopped: PromiseWithResolvers<void> | undefined;
+  #isAbandoned = false;
+  readonly #onStopped: () => void;
+
+  constructor(
+    link: Link,
+    workflows: ReadonlyMap<string, Workflow>,
+    options: WorkerOptions,
+    onStopped: () => void,
+  ) {
+    checkOptions('a worker', options, {
+      concurrency: whole(1, 10_000),
+      leaseMs: whole(2_000, leaseMsMax),
+      onError: aFunction,
+    });
+    this.link = link;
+    this.leaseMs = options.leaseMs ?? 6_000;
+    this.#workflows = workflows;
+    this.#onError = options.onError;
+    this.#concurrency = options.concurrency ?? 100;
+    const life = link.clock.keepAlive?.();
+    const stopListening = link.listen((news) => this.#hear(news));
+    link.beginAnew();
+    this.#onStopped = () => {
+      life?.cancel();
+      stopListening();
+      this.#parked.clear();
+      onStopped();
+    };
+  }
+
+  get isStopping(): boolean {
+    return this.#stopped !== undefined;
+  }
+
+  hasPlaceFor(workflow: string): boolean {
+    return !this.isStopping && this.#usedCount < this.#concurrency && this.#workflows.has(workflow);
+  }
+
+  /** Starts a run and claims it in one write. */
+  async start(name: RunName, input: unknown): Promise<Started> {
+    const sentMs = this.link.clock.monotonicMs();
+    this.#usedCount += 1;
+    try {
+      const started = await this.link.service.start({ ...name, input, leaseMs: this.leaseMs });
+      const { stamp, token } = started;
+      const script = { run: keyOf(name), uid: stamp, stamp, input, length: 0, entries: [] };
+      // A step of another run may be the caller.
+      if (token !== undefined)
+        presentStep.run(
+          undefined,
+          () => void this.#drive({ ...script, token, wasLost: false }, sentMs),
+        );
+      return started;
+    } finally {
+      presentStep.run(undefined, () => this.#free(1));
+    }
+  }
+
+  async stop(patience: { readonly timeoutMs?: number } = {}): Promise<void> {
+    checkOptions('stop', patience, { timeoutMs: whole(0, leaseMsMax) });
+    const stopped = this.#stopped ?? Promise.withResolvers<void>();
+    const abandon = (): void => {
+      this.#isAbandoned = true;
+      for (const execution of this.#held.values()) execution.lose('it has stopped');
+      stopped.resolve();
+    };
+    const { timeoutMs = 30_000 } = patience;
+    const timer = this.link.clock.setTimer(timeoutMs, abandon);
+    this.#stopped = stopped;
+    for (const execution of this.#held.values()) execution.wake();
+    if (timeoutMs === 0 || this.#usedCount === 0) abandon();
+    await stopped.promise;
+    timer.cancel();
+    this.#onStopped();
+  }
+
+  report(error: unknown, run?: string, step?: string): void {
+    const nowMs = this.link.clock.monotonicMs();
+    if (run === undefined && isClosed(error)) return;
+    try {
+      if (this.#onError)
+        return this.#onError(error, run === undefined ? run : { ...nameOf(run), step });
+      if (run !== undefined || nowMs - this.#warnedMs < 60_000) return;
+      this.#warnedMs = nowMs;
+      process.emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
+    } catch (thrown) {
+      process.emitWarning(`onError of a worker has thrown: ${problemOf(thrown).message}`);
+    }
+  }
+
+  #hear(news: News): void {
+    if (news.name === 'error') this.report(news.data);
+    else if (news.name === 'arrived') this.#held.get(news.data)?.wake(true);
+    else if (news.name === 'ready' && this.#workflows.has(news.data)) this.#hinted.add(news.key);
+    else if (news.name === 'ended') {
+      const { run, stamp, status } = news.data;
+      if (this.#parked.get(run)?.claim.stamp === stamp) this.#unpark(run);
+      const held = status === 'cancelled' ? this.#held.get(run) : undefined;
+      if (held?.claim.stamp === stamp && held.isWorking) held.lose('it was cancelled');
+    } else if (news.name === 'begun')
+      for (const [shard, ready] of news.data) {
+        if (ready.some((name) => this.#workflows.has(name))) this.#hinted.add(shard);
+        if (this.#reviewed.has(shard)) continue;
+        this.#reviewed.add(shard);
+        this.link.service.review({ shard }).catch((error: unknown) => this.report(error));
+      }
+    this.#free(0);
+  }
+
+  /** Gives places back, and divides the free ones among the shards that have ready runs. */
+  #free(count: number): void {
+    this.#usedCount -= count;
+    if (this.#usedCount === 0) this.#stopped?.resolve();
+    for (const shard of this.#hinted) {
+      const freeCount = this.#concurrency - this.#usedCount;
+      if (freeCount === 0 || this.isStopping) return;
+      void this.#take(
+        shard,
+        Math.min(Math.ceil(freeCount / this.#hinted.size), limits.batchCountMax),
+      );
+    }
+  }
+
+  /** Never rejects. */
+  async #take(shard: string, count: number): Promise<void> {
+    const { link, leaseMs } = this;
+    const sentMs = link.clock.monotonicMs();
+    this.#hinted.delete(shard);
+    this.#usedCount += count;
+    try {
+      const workflows = [...this.#workflows.keys()];
+      const { claims, hasMore } = await link.service.take({ shard, workflows, count, leaseMs });
+      for (const claim of claims) void this.#drive(claim, sentMs);
+      if (hasMore) this.#hinted.add(shard);
+    } catch (error) {
+      this.report(error);
+      link.clock.setTimer(pauseMs, () => {
+        this.#hinted.add(shard);
+        this.#free(0);
+      });
+    }
+    this.#free(count);
+  }
+
+  /** Never rejects. */
+  async #drive(claim: Claim, sentMs: number): Promise<void> {
+    if (this.#isAbandoned) return;
+    const { run } = claim;
+    const parked = this.#unpark(run);
+    const workflow = this.#workflows.get(nameOf(run).workflow) as Workflow;
+    const execution =
+      parked?.claim.stamp === claim.stamp ? parked : new Execution(this, workflow, claim);
+    if (this.#held.get(run)?.isWorking) this.#held.get(run)?.lose('its lease has ended');
+    this.#held.set(run, execution);
+    this.#usedCount += 1;
+    this.#planLook();
+    const isWaiting = await execution.drive(claim, sentMs).catch((error: unknown) => {
+      execution.lose('the service does not answer');
+      this.report(error);
+    });
+    if (this.#held.get(run) === execution) {
+      this.#held.delete(run);
+      if (isWaiting === true) this.#park(run, execution);
+    }
+    this.#free(1);
+  }
+
+  #park(run: string, execution: Execution): void {
+    this.#parked.set(run, execution);
+    this.#parkedSize += execution.replay.size;
+    for (const oldest of this.#parked.keys()) {
+      if (this.#parked.size <= parkedLimits.countMax && this.#parkedSize <= parkedLimits.sizeMax)
+        return;
+      this.#unpark(oldest);
+    }
+  }
+
+  #unpark(run: string): Execution | undefined {
+    const execution = this.#parked.get(run);
+    this.#parked.delete(run);
+    this.#parkedSize -= execution?.replay.size ?? 0;
+    return execution;
+  }
+
+  #planLook(): void {
+    if (this.#held.size === 0) return;
+    this.#lookTimer ??= this.link.clock.setTimer(this.leaseMs / looksPerLease, () => {
+      this.#lookTimer = undefined;
+      this.#look();
+      this.#planLook();
+    });
+  }
+
+  /** Steps are aborted before the service can give their runs to another worker. */
+  #look(): void {
+    const nowMs = this.link.clock.monotonicMs();
+    const looksOf = ({ confirmedMs }: Execution): number =>
+      ((nowMs - confirmedMs) / this.leaseMs) * looksPerLease;
+    const due: Execution[] = [];
+    for (const execution of this.#held.values()) {
+      if (looksOf(execution) >= looksPerLease - 1 && execution.isWorking)
+        execution.lose('its lease could not be renewed');
+      else if (looksOf(execution) >= 2) due.push(execution);
+    }
+    for (const [shard, own] of Map.groupBy(due, ({ claim }) => shardOf(claim.run)))
+      if (!this.#renewing.has(shard)) void this.#renew(shard, own, nowMs);
+  }
+
+  /** Never rejects. */
+  async #renew(shard: string, executions: readonly Execution[], sentMs: number): Promise<void> {
+    const leases = executions.map(({ claim }) => [claim.run, claim.token] as const);
+    this.#renewing.add(shard);
+    try {
+      const answers = await this.link.service.renew({ shard, leases });
+      for (const [at, execution] of executions.entries()) {
+        if (execution.claim.token !== leases[at]?.[1]) continue;
+        if (answers[at] !== null) execution.confirmedMs = Math.max(execution.confirmedMs, sentMs);
+        else if (execution.isWorking) execution.lose('its lease has ended');
+        if (answers[at] === true) execution.wake(true);
+      }
+    } catch (error) {
+      this.report(error);
+    }
+    this.#renewing.delete(shard);
+  }
+}

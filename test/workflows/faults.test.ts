@@ -1,0 +1,43 @@
+// Workers that lose their runs, on three nodes.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { until, workflowCluster } from './support.ts';
+
+test('a worker that is cut off is aborted before another goes on, and writes nothing (slow)', async (t) => {
+  const cluster = await workflowCluster(3);
+  t.after(() => cluster.close());
+  const log: string[] = [];
+  const gate = Promise.withResolvers<string>();
+  const on = (nodeId: string) =>
+    defineWorkflow('order', async (flow) => {
+      await flow.step('first', () => log.push(`first on ${nodeId}`));
+      return await flow.step('long', ({ signal }) => {
+        log.push(`long on ${nodeId}`);
+        signal.addEventListener('abort', () => log.push(`${signal.reason.code} on ${nodeId}`));
+        return nodeId === 'a' ? gate.promise : nodeId;
+      });
+    });
+  const [a, b, c] = ['a', 'b', 'c'].map((nodeId) => openWorkflows(cluster.node(nodeId)));
+  assert.ok(a && b && c);
+  a.work([on('a')], { onError() {} });
+  const id = await a.start('order');
+  b.work([on('b')]);
+  const result = c.result('order', id);
+  await cluster.node().splitPartition(workflowMachine);
+  await cluster.advance(20_000);
+  assert.deepEqual(log, ['first on a', 'long on a']);
+
+  const cutMs = cluster.timeMs;
+  cluster.isolate('a');
+  await until(cluster, () => log.length === 4);
+  assert.ok(cluster.timeMs - cutMs < 8_000);
+  assert.deepEqual(log.slice(2), ['LEASE_LOST on a', 'long on b']);
+  assert.equal(await result, 'b');
+  cluster.heal();
+  gate.resolve('a');
+  const stale = { run: `order/${id}`, token: 1, changes: [], status: 'completed' } as const;
+  assert.equal(await cluster.node('a').service(workflowMachine).save(stale), undefined);
+  assert.equal(await a.result('order', id), 'b');
+});
