@@ -25,6 +25,7 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
   'src/transport/shared/transport-options.ts':
     'draws the seed of the reconnect jitter when none is given',
+  'src/workflows/open.ts': 'draws the id of a run that was given none',
   'src/wal/files/disk-pace.ts': 'times the calls that block the thread, and gives way between them',
   'src/wal/directory/node-files.ts': 'draws the first batch number of a new store',
   'src/wal/rocksdb/library.ts': 'lets sockets write before a call that blocks the thread',
@@ -149,6 +150,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'http/option',
     'recipes/http/group',
   ],
+  // As a user's code: it has nothing that users lack.
+  workflows: ['index', 'client/with-recipes'],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes'],
   // As the server, whose options it reads.
@@ -249,10 +252,13 @@ test('code never imports a test', () => {
   expectNone(offenders);
 });
 
-test('only the server, its dashboard and the recipes import index.ts from inside src/', () => {
+test('only the server, its dashboard, the recipes and the workflows import index.ts from inside src/', () => {
   const offenders = sources
     .filter(
-      (file) => !['server', 'cli', 'dashboard', 'recipes', 'recipes/http'].includes(folderOf(file)),
+      (file) =>
+        !['server', 'cli', 'dashboard', 'recipes', 'recipes/http', 'workflows'].includes(
+          folderOf(file),
+        ),
     )
     .flatMap((file) => importsOf(file).map((each) => ({ ...each, file })))
     .filter(({ file, target }) => target.startsWith('.') && isIndex(resolveImport(file, target)))
