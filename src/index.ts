@@ -58,6 +58,7 @@ export type {
   ConsumerStatus,
   Delivery,
   FailedEvent,
+  FailedMessage,
   ServiceEvent,
   ServiceRefusal,
   SubscribeOptions,

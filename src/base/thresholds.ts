@@ -27,6 +27,8 @@ export const thresholds = {
   /** A consumer is stuck when an event has waited so long, or this share of a journal is unread. */
   consumerDelayMs: 300_000,
   consumerFullness: 0.25,
+  /** For how long a message may wait. */
+  messageDelayMs: 30_000,
 } as const;
 
 /** Shares of a limit of memory. */

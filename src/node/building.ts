@@ -8,7 +8,7 @@ import { seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
-import { apiTopics, newApi, noteUnwatched, sendAllGathered } from './api/index.ts';
+import { apiTopics, newApi, noteUnwatched, relayMessages, sendAllGathered } from './api/index.ts';
 import type { FirstState } from './control/index.ts';
 import {
   applySystemEntry,
@@ -180,6 +180,7 @@ export async function buildLayers(
           applySystemEntry(control, partition, entry, type),
         onTurn: () => sendAllGathered(api),
         onTermBegun: (partition) => proposeGenesis(control, partition),
+        onServiceApplied: (partition) => relayMessages(api, partition),
         onSystemLagging: () => followMap(control),
         onUnwatched: (partition) => noteUnwatched(api, partition),
       },

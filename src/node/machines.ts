@@ -95,6 +95,7 @@ export function applicationMachine(
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) {
     Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
+    typed.machines = [...settings.machines, ['', settings.stateMachine]];
     typed.watch = new MachineWatch(settings);
     if (!settings.compareReplicas) typed.hasher = undefined;
   }

@@ -7,6 +7,7 @@ import {
   tickBackup,
   tickHealing,
   tickHistory,
+  tickRelays,
 } from './api/index.ts';
 import { tickBalance, tickGossip, tickMap, tickOwnEntry, tickTime } from './control/index.ts';
 import type { Layers } from './layers.ts';
@@ -89,6 +90,7 @@ function tickAll(layers: Layers, latenessMs: number): void {
   }
   tickHealing(layers.api);
   tickBackup(layers.api);
+  tickRelays(layers.api);
   expireGrouped(layers.api);
   sweepPartitions(layers.replicas);
   tickHistory(layers.api, latenessMs);

@@ -25,6 +25,8 @@ export interface Agenda {
   readonly isBuiltIn?: boolean;
   /** Whether the machine reports findings and gauges of its own. */
   readonly hasHealth?: boolean;
+  /** Only a service of `defineMachine` with a name has it, and may have messages to relay. */
+  readonly hasName?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */

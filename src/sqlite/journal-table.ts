@@ -29,11 +29,14 @@ export class SqliteJournal implements JournalTable {
     if (this.#tally !== undefined) return this.#tally;
     const tally = new JournalTally();
     // Failed records are counted one by one, and the others by their kind.
-    const sql = `SELECT kind, name, min(position) AS position, total(bytes) AS bytes
+    const sql = `SELECT kind, name, min(position) AS position, total(bytes) AS bytes,
+        count(*) AS count
       FROM (SELECT ${kindOfRow} AS kind, json ->> 'name' AS name, * FROM _kommander_journal)
       GROUP BY kind, iif(kind = 'failed', position || ' ' || key, '') ORDER BY 3`;
-    for (const row of this.#connection.own(sql).all())
+    for (const row of this.#connection.own(sql).all()) {
       tally.count(row as object as JournalRecord, row.bytes as number);
+      if (row.kind === 'message') tally.messageCount = row.count as number;
+    }
     this.#tally = tally;
     return tally;
   }
@@ -74,19 +77,14 @@ export class SqliteJournal implements JournalTable {
     return this.#connection.own(sql).get(after, through)?.bytes as number;
   }
 
-  dropThrough(position: number, kind?: RecordKind): void {
+  dropThrough(position: number, kind: RecordKind): void {
     const connection = this.#connection;
-    const floor = kind === undefined ? 0 : this.tally.floors[kind];
+    const floor = this.tally.floors[kind];
     const rows = `FROM _kommander_journal WHERE position > ? AND position <= ?${this.#only(kind)}`;
-    const dropped = connection
-      .own(
-        `SELECT ${kind ? `'${kind}'` : kindOfRow} AS kind, total(bytes) AS bytes ${rows} GROUP BY 1`,
-      )
-      .all(floor, position);
+    const dropped = connection.own(`SELECT total(bytes) AS bytes ${rows}`).get(floor, position);
     connection.own(`DELETE ${rows}`).run(floor, position);
-    for (const { kind: own, bytes } of dropped)
-      this.#count({ kind: own as RecordKind, name: '', position }, bytes as number, -1);
-    if (kind !== undefined) this.tally.floors[kind] = position;
+    this.#count({ kind, name: '', position }, dropped?.bytes as number, -1);
+    this.tally.floors[kind] = position;
   }
 
   delete(record: JournalRecord): void {
@@ -94,6 +92,16 @@ export class SqliteJournal implements JournalTable {
       .own('DELETE FROM _kommander_journal WHERE position = ? AND key = ?')
       .run(record.position, record.key);
     this.#count(record, recordBytes(record), -1);
+  }
+
+  deleteMessages(places: readonly Pick<JournalRecord, 'position' | 'key'>[]): void {
+    const sql = `DELETE FROM _kommander_journal
+      WHERE position = ? AND key = ? AND ${kindOfRow} = 'message' RETURNING bytes`;
+    for (const { position, key } of places)
+      for (const { bytes } of this.#connection.own(sql).all(position, key))
+        this.#count({ kind: 'message', name: '', position }, bytes as number, -1);
+    const [first] = this.after(0, 'message');
+    if (first !== undefined) this.tally.floors.message = first.position - 1;
   }
 
   #count(...[record, bytes, sign]: Required<Parameters<JournalTally['count']>>): void {

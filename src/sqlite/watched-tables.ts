@@ -56,6 +56,7 @@ export function watchedTables(
       eventBytes: (after, through) => reading(() => journal.eventBytes(after, through)),
       dropThrough: (position, kind) => writing(() => journal.dropThrough(position, kind)),
       delete: (record) => writing(() => journal.delete(record)),
+      deleteMessages: (places) => writing(() => journal.deleteMessages(places)),
     },
   };
 }

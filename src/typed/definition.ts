@@ -19,7 +19,10 @@ export interface JournalBounds {
   readonly keptMs?: number;
   /** Older records stay while the journal has at most this many bytes. Default: 256 KiB. */
   readonly keptBytes?: number;
-  /** Beyond this, records are dropped even if they are young or held. Default: 16 MiB. */
+  /**
+   * Beyond this, records are dropped even if they are young or held. Unsent messages have as much
+   * room again, and are never dropped. Default: 16 MiB.
+   */
   readonly bytesMax?: number;
 }
 
@@ -149,6 +152,7 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
     entry: CommandEntry,
     context?: CommandContext,
   ) => unknown;
+  readonly name?: string;
   readonly commands?: Readonly<Record<string, Operation>>;
   readonly queries?: Readonly<Record<string, Operation>>;
   readonly events?: object;

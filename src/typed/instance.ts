@@ -30,6 +30,9 @@ export interface Instance<State> {
   /** Whether the replica has applied the step `journal`, or has a state from after it. */
   isUpgraded?: boolean;
   readonly direct?: DirectQueries | undefined;
+  /** The node's option `machines`, and its `stateMachine` under the empty name. */
+  machines?: Iterable<readonly [name: string, machine: unknown]>;
+  readonly hasUnsent?: () => boolean;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */
@@ -85,12 +88,13 @@ export interface ChangeListener {
   onLoss(): void;
 }
 
-/** A timer whose command runs. */
+/** A timer or a message whose command runs. */
 export interface RunningTimer {
   readonly key: string;
   readonly id: string;
   /** Which of the timers of its entry, from 0. */
   readonly ordinal: number;
+  readonly isMessage?: boolean;
 }
 
 export interface CommandWatch {

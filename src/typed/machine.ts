@@ -19,6 +19,8 @@ import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
+import { placedCommands } from './service/messages/addresses.ts';
+import { lacksRoom } from './service/messages/sending.ts';
 import { OutcomeHasher } from './service/outcome-hashes.ts';
 import type {
   CallOf,
@@ -81,7 +83,8 @@ export function defineMachine<State extends object, Command, Result, Queries, Ea
 ): Machine<State, Command, Result, Queries>;
 export function defineMachine(definition: object): object {
   checkDefinition(definition);
-  const { commands, queries, events } = definition;
+  const { queries, events } = definition;
+  const commands = definition.commands && placedCommands(definition);
   const versions = versionsOf(definition);
   storageOf(definition)?.check(versions);
   const create = (): StateMachine => stateMachineOf(machine, versions);
@@ -138,6 +141,7 @@ function stateMachineOf(
     },
     outcomes: noOutcomes(),
     checkInvariants: () => checkServiceInvariants(store),
+    hasUnsent: () => store.header.messages !== undefined && store.journal.tally.messageCount > 0,
     get state() {
       return store.state;
     },
@@ -205,9 +209,10 @@ function agendaOf(replica: Replica): Agenda {
   const { header, timers, splitObstacle } = store;
   const version = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
   const { definition } = version;
-  const firstMs = timers.first()?.dueMs;
+  const first = timers.first();
   // Timers wait while commands are refused.
-  const dueMs = firstMs === undefined || blockerOf(store, version) ? undefined : firstMs;
+  const isHeld = first && (blockerOf(store, version) || lacksRoom(store, version, first.command));
+  const dueMs = isHeld ? undefined : first?.dueMs;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
@@ -218,6 +223,7 @@ function agendaOf(replica: Replica): Agenda {
     isOnDemand: isOnDemand(versions, header.version),
     isBuiltIn: versions.newest.definition.builtIn === true,
     ...(versions.newest.definition._health && { hasHealth: true }),
+    ...(versions.newest.definition.name !== undefined && { hasName: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),

@@ -1,7 +1,7 @@
 // Checks the definition of a machine, for callers in JavaScript and for what types cannot say.
 
 import { invalidOption, type KommanderError } from '../base/errors.ts';
-import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
+import { aFlag, aName, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
 import { type Operation, schemasByName } from './commands/operations.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
@@ -25,6 +25,7 @@ const boundsTable: OptionTable<JournalBounds> = {
 };
 const definitionTable: OptionTable<AnyDefinition> = {
   initial: { ...aFunction, isRequired: true },
+  name: aName,
   apply: aFunction,
   commands: functions,
   queries: functions,
@@ -94,7 +95,7 @@ function checkKind(definition: AnyDefinition): void {
   // Nodes that still run the definition without `commands` would pass over their entries.
   if (apply !== undefined && commands !== undefined && version === 1)
     throw mistake('commands', 'can join apply only in a new version: give version and previous');
-  for (const name of ['events', 'journal', 'publicEvents', 'authorize'] as const)
+  for (const name of ['name', 'events', 'journal', 'publicEvents', 'authorize'] as const)
     if (definition[name] !== undefined && commands === undefined)
       throw mistake(name, 'needs commands');
   const unknown = events && definition.publicEvents?.find((name) => !Object.hasOwn(events, name));
@@ -131,6 +132,8 @@ function checkVersion(definition: AnyDefinition): void {
   if (version !== expected) throw mistake('version', `must be ${expected}, one above previous`);
   if (storageOf(definition)?.kind !== storageOf(previous)?.kind)
     throw mistake('initial', 'must keep the state where previous does: in memory, or in SQLite');
+  if (previous.name !== undefined && definition.name !== previous.name)
+    throw mistake('name', `must be "${previous.name}", that of previous`);
   // Entries and kept results do not say which version has encoded them.
   if (definition.resultCodec !== previous.resultCodec)
     throw mistake('resultCodec', 'must be that of previous');

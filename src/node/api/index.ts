@@ -18,6 +18,8 @@ export { diagnosisMethods } from './diagnosis/methods.ts';
 export { liveOf } from './events/live.ts';
 export { eventMethods } from './events/methods.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';
+export { relayMessages, tickRelays } from './messages/relay.ts';
+export { awaitMessages } from './messages/waiting.ts';
 export { metricsOf } from './metrics/collecting.ts';
 export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
 export { directOf } from './routing/direct.ts';

@@ -7,6 +7,7 @@ import { backupTopics } from './backup/remote-copies.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
 import { storesTopic } from './diagnosis/store-rules.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';
+import { messagesTopic } from './messages/waiting.ts';
 import { replicaQueryTopic } from './routing/replica-query.ts';
 import { ticketsTopic } from './sessions/tickets.ts';
 import type { Api } from './state/context.ts';
@@ -22,4 +23,5 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   ...backupTopics,
   positionsTopic,
   progressTopic,
+  messagesTopic,
 ];

@@ -108,6 +108,8 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'pausing and draining queues, cancelling and promoting jobs',
     stored: { isUsed: ({ releases }) => releases.hasGatedVersion },
   },
+  // A partition that receives one has upgraded its journal, which shows the use.
+  messages: { generation: 7, title: 'messages between keys', stored: {} },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
   cuts: { generation: 7, title: 'consistent and continuous backups' },
 };

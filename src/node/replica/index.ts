@@ -138,6 +138,7 @@ export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './re
 export { awaitSwitch, type EarlyCall, versionRefusal } from './service-steps/awaiting.ts';
 export { checkMergeVersions, codeRefusal } from './service-steps/guards.ts';
 export { machineNameOf } from './service-steps/own-version.ts';
+export { isLed } from './service-steps/steps.ts';
 export { survey } from './service-steps/survey.ts';
 export { planSwitch, type Survey } from './service-steps/switch-plan.ts';
 export { addSkips, askForAgreement, givenUpChanges, takeWantedSkip } from './skips/decisions.ts';

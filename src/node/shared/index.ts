@@ -43,7 +43,12 @@ export type {
   ServiceOverview,
   StateReport,
 } from './api/diagnosis.ts';
-export type { ConsumeOptions, EventMethods, SubscribeOptions } from './api/events.ts';
+export type {
+  ConsumeOptions,
+  EventMethods,
+  FailedMessage,
+  SubscribeOptions,
+} from './api/events.ts';
 export type { FeedEntry, FeedOptions, KeyMove } from './api/feed.ts';
 export type {
   ChangesById,

@@ -37,6 +37,13 @@ export function areMachines(machines: unknown): boolean {
         `has the same machine as "${names.get(machine)}" and "${name}", so a call could not tell them apart; define it once for each name`,
       );
     names.set(machine, name);
+    const own = (machine as { readonly definition?: { readonly name?: string } }).definition?.name;
+    if (own !== undefined && names.has(own))
+      throw invalidOption(
+        'machines',
+        `has "${names.get(own)}" and "${name}", which both have the name "${own}", so a message could not tell them apart; give each its own`,
+      );
+    names.set(own, name);
   }
   return true;
 }

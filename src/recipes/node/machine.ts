@@ -24,6 +24,7 @@ import {
   runnerOf,
   type Version,
 } from '../operation.ts';
+import { add, type Settings } from '../queues/adding.ts';
 import { controlOperations } from '../queues/control.ts';
 import { finish, queueOperations } from '../queues/operations.ts';
 import { scheduleOperations } from '../schedules/table.ts';
@@ -142,12 +143,27 @@ export function idleResult(call: OperationCall): { readonly result: unknown } | 
 
 type RecipeMachine = Machine<State, OperationCall, unknown, Queries>;
 
+/** The input of `recipeMachine.commands.push`. */
+interface SentJob extends Settings {
+  readonly queue: string;
+  readonly value: unknown;
+}
+
+interface JobReceiver {
+  /** For `context.send`: adds a job to a queue. */
+  readonly commands: { readonly push: (state: State, job: SentJob) => void };
+}
+
 function laterVersion(
   version: Version,
   previous: RecipeMachine,
   migrate: (state: State) => void,
 ): RecipeMachine {
   const apply = applierOf(version);
+  const push = (state: State, job: SentJob, log: CommandContext): void => {
+    const { queue: name, ...fields } = Object(job) as SentJob;
+    apply(state, { ...fields, name, kind: add.kind } as OperationCall, log.entry, log);
+  };
   return defineMachine({
     ...shared,
     version,
@@ -156,7 +172,11 @@ function laterVersion(
     builtIn: true,
     migrate,
     apply,
-    commands: { fire: (state, call: OperationCall, log) => apply(state, call, log.entry, log) },
+    commands: {
+      fire: (state, call: OperationCall, log) => apply(state, call, log.entry, log),
+      ...(version >= 3 && { push }),
+    },
+    ...(version >= 3 && { name: '_recipes' }),
     // The public type of a definition does not offer this field.
     ...({ _health: healthOf } as object),
   }) as unknown as RecipeMachine;
@@ -166,10 +186,6 @@ const first: RecipeMachine = defineMachine({ ...shared, apply: applierOf(1) });
 const second = laterVersion(2, first, separateQueuedSize);
 
 /** The state machine of a partition with recipes. */
-export const recipeMachine: Machine<State, OperationCall, unknown, Queries> = laterVersion(
-  3,
-  second,
-  (state) => {
-    state.pausedQueues = new Set();
-  },
-);
+export const recipeMachine = laterVersion(3, second, (state) => {
+  state.pausedQueues = new Set();
+}) as RecipeMachine & JobReceiver;

@@ -2,6 +2,7 @@
 // nodes run whenever a timer of a service is due, so that timers can set further timers.
 
 import { invalidArgument } from '../../base/errors.ts';
+import { isRelaying } from '../../node/api/messages/relay.ts';
 import type { Layers } from '../../node/layers.ts';
 import { excuseLateness } from '../../node/ticker.ts';
 import { Role } from '../../raft/types.ts';
@@ -44,11 +45,14 @@ export async function advance(
 
 /** @returns the milliseconds until the next timer is due; infinite if there is none to stop for */
 async function fireDueTimers(time: PacedTime, hosts: () => readonly Layers[]): Promise<number> {
+  let idleMs = 0;
   for (let waitedMs = 0; waitedMs < unskippedMs; waitedMs += await time.step()) {
-    const idleMs = (await firstDueMs(hosts())) - time.clock.wallMs();
-    if (idleMs > 0) return idleMs;
+    // A message may set a timer.
+    const isBusy = hosts().some(({ api }) => isRelaying(api));
+    idleMs = (await firstDueMs(hosts())) - time.clock.wallMs();
+    if (idleMs > 0 && !isBusy) break;
   }
-  return Number.POSITIVE_INFINITY;
+  return idleMs > 0 ? idleMs : Number.POSITIVE_INFINITY;
 }
 
 async function firstDueMs(hosts: readonly Layers[]): Promise<number> {

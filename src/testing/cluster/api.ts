@@ -71,7 +71,10 @@ export interface TestCluster extends AsyncDisposable {
    * 500 times, so that they fire at their time; further ones fire at the end.
    */
   advance(ms: number): Promise<void>;
-  /** Waits until the nodes that run and are not isolated have applied all committed entries. */
+  /**
+   * Waits until the nodes that run and are not isolated have applied all committed entries, and the
+   * messages that can arrive have.
+   */
   settle(): Promise<void>;
   /** Closes all nodes and drops their data. Idempotent. */
   close(): Promise<void>;

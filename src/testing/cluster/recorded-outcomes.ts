@@ -21,6 +21,7 @@ export interface CommandOutcome {
   /** The message of any other failure. */
   readonly error?: string;
   readonly events?: readonly { readonly name: string; readonly data: unknown }[];
+  readonly messages?: readonly Readonly<Record<'service' | 'command' | 'key' | 'input', unknown>>[];
   /** Those that it has set; one that it has cancelled has only its `id`. */
   readonly timers?: readonly {
     readonly id: string;
@@ -110,15 +111,23 @@ export function recorderOf(definition: AnyDefinition, partitionId: PartitionId):
 function effectsOf(context: Context): CommandOutcome {
   const events: NonNullable<CommandOutcome['events']>[number][] = [];
   const timers: NonNullable<CommandOutcome['timers']>[number][] = [];
+  const messages: NonNullable<CommandOutcome['messages']>[number][] = [];
   for (const effect of Context.effectsOf(context) ?? []) {
     if (effect.kind === 'emit') events.push({ name: effect.name, data: decodeValue(effect.data) });
     else if (effect.kind === 'cancelTimer') timers.push({ id: effect.id });
-    else {
+    else if (effect.kind === 'send') {
+      const { command, key, input } = effect.message;
+      messages.push({ service: effect.service, command, key, input: decodeValue(input) });
+    } else {
       const { id, dueMs, command, input } = effect.timer;
       timers.push({ id, dueMs, command, input: decodeValue(input) });
     }
   }
-  return { ...(events.length > 0 && { events }), ...(timers.length > 0 && { timers }) };
+  return {
+    ...(events.length > 0 && { events }),
+    ...(messages.length > 0 && { messages }),
+    ...(timers.length > 0 && { timers }),
+  };
 }
 
 function withResult(effects: CommandOutcome, result: unknown): CommandOutcome {

@@ -3,6 +3,7 @@
 
 import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
 import { settingsOf } from '../../base/option-table.ts';
+import { isRelaying } from '../../node/api/messages/relay.ts';
 import { dueNames } from '../../node/control/index.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
@@ -252,13 +253,17 @@ function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | unde
 }
 
 function isSettled(cluster: Cluster): boolean {
-  if ([...cluster.seats.values()].some(isNaming)) return false;
+  if ([...cluster.seats.values()].some((seat) => isNaming(seat) || isSending(seat))) return false;
   const replicas = connected(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
     const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);
     const leader = alive.find(({ role }) => role === 'leader');
     return alive.every(({ lastApplied }) => lastApplied === leader?.lastIndex);
   });
+}
+
+function isSending({ running, isIsolated }: Seat): boolean {
+  return running !== undefined && !isIsolated && isRelaying(running.host.api);
 }
 
 /**

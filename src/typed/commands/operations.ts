@@ -1,7 +1,7 @@
 // The commands and queries of a service as the application writes them, and what they are given.
 
 import { invalidOption } from '../../base/errors.ts';
-import type { Refusal } from '../../base/operation-types.ts';
+import type { GivenOf, Refusal } from '../../base/operation-types.ts';
 import { aFlag, type OptionTable, settingsOf, type TestRule } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
@@ -30,16 +30,52 @@ export interface QueryContext {
   readonly timeMs: number;
 }
 
+/** A command of `service.commands` that takes this input. */
+type CommandFor<Input> = (state: never, input: Input, context: never) => unknown;
+
+type InputOf<Target> = Target extends (state: never, ...rest: infer Rest) => unknown
+  ? Rest extends readonly []
+    ? void
+    : Rest[0]
+  : never;
+
+interface SendOptions<Input> {
+  /** A command of the sender. If the message fails, it runs with the present key and this input. */
+  readonly onRefusal?: CommandFor<Input>;
+}
+
+/** A receiver that is known only at run time. `service` is the `name` of its definition. */
+interface Address {
+  readonly service: string;
+  readonly command: string;
+  readonly key?: string;
+}
+
+type Sending<Input> = undefined extends Input
+  ? [input?: Input, options?: SendOptions<Input>]
+  : [input: Input, options?: SendOptions<Input>];
+
+type Timing<Target> = Target extends string
+  ? [input?: unknown]
+  : undefined extends InputOf<Target>
+    ? [input?: InputOf<Target>]
+    : [input: InputOf<Target>];
+
 /** What a command may use besides its state. All of it is equal on every replica. */
 export interface CommandContext<Events = unknown> {
   /** The key by which the command was routed; empty if it has none. */
   readonly key: string;
   /**
    * Who has called: the id in the token, or the option `caller` of the call. Undefined if there was
-   * none, and for a timer.
+   * none, and for a timer. A message has the caller of the command that has sent it.
    */
   readonly caller?: string | undefined;
-  /** The command's place in the log. Timers that fire together share one. */
+  /**
+   * In a command that runs as `onRefusal`: what the receiver has given to `refuse`, or else the code
+   * of an error, such as COMMAND_FAILED.
+   */
+  readonly refusal?: { readonly code: string; readonly details: unknown } | undefined;
+  /** The command's place in the log. Timers or messages that run together share one. */
   readonly entry: Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
   /** The log's time in milliseconds since 1970. It never goes back. */
   readonly timeMs: number;
@@ -48,7 +84,7 @@ export interface CommandContext<Events = unknown> {
   /** A new UUID, which sorts by time. Whoever can read the log can predict it. */
   newId(this: void): string;
   /**
-   * Ends the command by throwing; its events and timers are dropped. The caller gets
+   * Ends the command by throwing; its events, messages and timers are dropped. The caller gets
    * COMMAND_REFUSED. Write `return` before the call, so that the compiler learns of the refusal.
    */
   refuse<const Code extends string, Details = undefined>(
@@ -63,15 +99,26 @@ export interface CommandContext<Events = unknown> {
     data: EventData<Events>[Name],
   ): void;
   /**
-   * Runs the named command once with this input and the present key, when its time has come. It
-   * replaces the timer that has the same key and id.
+   * Runs a command of any service, such as `wallet.commands.receive`, once and under its own key,
+   * after the messages that the present key has sent to that key before. Both services need a
+   * `name`. Write it as a statement: if it is returned, the type of the service becomes circular.
    */
-  setTimer(
+  send<Target extends CommandFor<never> | Address>(
+    this: void,
+    command: Target,
+    ...rest: Sending<Target extends Address ? unknown : GivenOf<Target>>
+  ): void;
+  /**
+   * Runs a command of this service, such as `wallet.commands.expire`, once with this input and the
+   * present key, when its time has come. It replaces the timer that has the same key and id. The
+   * compiler does not check a command that is given by its name.
+   */
+  setTimer<Target extends CommandFor<never> | string>(
     this: void,
     id: string,
     when: { readonly afterMs: number } | { readonly atMs: number },
-    command: string,
-    input?: unknown,
+    command: Target,
+    ...rest: Timing<Target>
   ): void;
   /** Removes the timer with the present key and this id, if there is one. */
   cancelTimer(this: void, id: string): void;

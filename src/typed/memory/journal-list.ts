@@ -14,8 +14,8 @@ export class JournalList implements JournalTable {
   }
 
   get byteCount(): number {
-    const { event, refusal, failed } = this.tally.bytes;
-    return event + refusal + failed;
+    const { event, refusal, failed, message } = this.tally.bytes;
+    return event + refusal + failed + message;
   }
 
   append(record: JournalRecord): void {
@@ -41,13 +41,23 @@ export class JournalList implements JournalTable {
     return bytes;
   }
 
-  dropThrough(position: number, kind?: RecordKind): void {
-    this.#drop(0, position, (record) => kind === undefined || record.kind === kind);
-    if (kind !== undefined) this.tally.floors[kind] = position;
+  dropThrough(position: number, kind: RecordKind): void {
+    this.#drop(0, position, (record) => record.kind === kind);
+    this.tally.floors[kind] = position;
   }
 
   delete({ position, key }: JournalRecord): void {
     this.#drop(position - 1, position, (record) => record.key === key);
+  }
+
+  deleteMessages(places: readonly Pick<JournalRecord, 'position' | 'key'>[]): void {
+    const byPosition = Map.groupBy(places, ({ position }) => position);
+    const isListed = ({ kind, position, key }: JournalRecord): boolean =>
+      kind === 'message' && byPosition.get(position)?.some((it) => it.key === key) === true;
+    const positions = [...byPosition.keys()].sort((one, other) => one - other);
+    this.#drop((positions[0] ?? 1) - 1, positions.at(-1) ?? 0, isListed);
+    const [first] = this.after(0, 'message');
+    if (first !== undefined) this.tally.floors.message = first.position - 1;
   }
 
   #drop(after: number, through: number, isDropped: (record: JournalRecord) => boolean): void {

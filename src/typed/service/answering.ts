@@ -17,6 +17,8 @@ import { consumersOf } from './consumers.ts';
 import { failedRecords } from './deliveries.ts';
 import type { FailedTimer } from './failed-timers.ts';
 import { type Call, decodeRequest, inputAt } from './formats.ts';
+import { withMessages } from './messages/health.ts';
+import { outboxCall, outboxOf } from './messages/outbox.ts';
 import { pageOf } from './pages.ts';
 import { valueAt, valueCall } from './state-values.ts';
 import { type SqlRequest, sqlCall } from './tables.ts';
@@ -36,6 +38,7 @@ const ownQueries = new Map<string, OwnQuery>([
   ['_outcomes', ({ instance }, from) => outcomesFrom(instance.outcomes, Number(from))],
   ['_consumers', ({ store }) => consumersOf(store)],
   ['_failed', ({ store }, input) => failedRecords(store, input)],
+  [outboxCall, outboxOf],
   ['_troubles', troublesOf],
   [sqlCall, ({ store }, request) => store.select?.(request as SqlRequest)],
   [valueCall, ({ store }, key) => valueAt(store, key)],
@@ -45,7 +48,7 @@ const ownQueries = new Map<string, OwnQuery>([
 export function isForOperators(bytes: Uint8Array): boolean {
   try {
     const name = decodeRequest(bytes)?.call.name;
-    return name === sqlCall || name === valueCall;
+    return name === sqlCall || name === valueCall || name === outboxCall;
   } catch {
     // It is a request to a machine of bytes, or else will be refused.
     return false;
@@ -63,7 +66,10 @@ export interface Troubles {
   readonly health?: Health | undefined;
 }
 
-function troublesOf({ store, versions, failedTimers }: Replica, nowMs: unknown): Troubles {
+function troublesOf(replica: Replica, given: unknown): Troubles {
+  const { store, versions, failedTimers } = replica;
+  const nowMs = Number(given) || 0;
+  const health = versions.newest.definition._health?.(store.state, nowMs);
   const version = versionAt(versions, store.header.version || versions.newest.number);
   const first = store.timers.first();
   return {
@@ -72,7 +78,7 @@ function troublesOf({ store, versions, failedTimers }: Replica, nowMs: unknown):
     timerCount: store.timers.count(),
     dueMs: first && (stampMsFor(store.header, first.dueMs) || first.dueMs),
     stateBytes: store.fileBytes,
-    health: versions.newest.definition._health?.(store.state, Number(nowMs) || 0),
+    health: withMessages(health, replica, { version, nowMs }),
   };
 }
 

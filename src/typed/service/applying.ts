@@ -30,7 +30,10 @@ import {
 } from './formats.ts';
 import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
-import { upgradeMarks } from './marks.ts';
+import { isUpgraded, upgradeMarks } from './marks.ts';
+import { decodeMessageStep, type MessageStep, messagesType } from './messages/formats.ts';
+import { allHeld, applyMessageStep } from './messages/receiving.ts';
+import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
 import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
 import { sqlCall } from './tables.ts';
@@ -68,6 +71,7 @@ export function applyEntry(replica: Replica, entry: CommittedEntry): unknown {
   const version = number === 0 ? undefined : versionAt(versions, number);
   if (version?.isPlain) return plainOutcome(replica, version, entry);
   if (store.header.version === 0 && version !== undefined) throw otherKind('without');
+  if (entry.type === messagesType && version) return applyMessages(replica, version, entry);
   if (entry.type !== callType) return plainOutcome(replica, version ?? versions.newest, entry);
   let call: Call;
   try {
@@ -95,11 +99,12 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
   const occasion = { version, entry, ordinal: 0, key: '', timeMs: advance(store, entry) };
   const blocker = blockerOf(store, version);
   if (blocker !== undefined) return journalFull(blocker);
+  if (lacksRoom(store, version, '')) return tooManyUnsent();
   const context = new Context(occasion);
   const { onError, resultCodec } = definition;
   const apply: typeof definition.apply = (state, command, place) => {
     const result = store.running(context, () => definition.apply(state, command, place, context));
-    takeEffects(replica, occasion, context);
+    takeEffects(replica, occasion, context, '');
     return result;
   };
   return outcomeOf(
@@ -137,12 +142,34 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
   const timeMs = advance(replica.store, entry);
   const blocker = blockerOf(replica.store, version);
   if (blocker !== undefined) return journalFull(blocker);
+  if (lacksRoom(replica.store, version, name)) return tooManyUnsent();
   // The key may be that of a later version.
   const key = command.options?.key === undefined ? '' : call.key;
   const { caller } = call;
   // An upgraded journal is the lasting sign that earlier releases cannot replay this log.
   if (caller !== undefined) replica.isUpgradeAsked = true;
   return runCommand(replica, { version, entry, ordinal: 0, key, timeMs, caller }, call);
+}
+
+function applyMessages(replica: Replica, version: Version, entry: CommittedEntry): unknown {
+  const { store, instance } = replica;
+  const { definition } = version;
+  let step: MessageStep;
+  try {
+    step = decodeMessageStep(entry.data);
+  } catch (error) {
+    return failureAt('entry', error, { definition, instance, entry });
+  }
+  // An upgraded journal is the lasting sign that earlier releases cannot replay this log. A
+  // built-in machine takes messages only in a version that is such a sign.
+  if (definition.builtIn) upgradeMarks(store.header.marks);
+  if (step.kind === 'batch' && !isUpgraded(store.header.marks)) {
+    replica.isUpgradeAsked = true;
+    return allHeld(step);
+  }
+  advance(store, entry);
+  const run = runCommand.bind(undefined, replica);
+  return applyMessageStep({ store, version, entry, instance, run }, step);
 }
 
 function applyStep(replica: Replica, entry: CommittedEntry): undefined {
@@ -166,6 +193,7 @@ function applyStep(replica: Replica, entry: CommittedEntry): undefined {
   for (let ordinal = 0; ordinal < firedCountMax; ordinal++) {
     const timer = store.timers.first();
     if (timer === undefined || timer.dueMs > timeMs || blockerOf(store, version)) return;
+    if (lacksRoom(store, version, timer.command)) return;
     const { key, id } = timer;
     store.timers.delete(key, id);
     const occasion = { version, entry, ordinal, key, timeMs };
@@ -216,7 +244,9 @@ function runCommand(
   const { definition } = version;
   const context = new Context(occasion);
   const name = 'inputs' in cause ? cause.name : cause.command;
-  const timer = 'inputs' in cause ? undefined : { key, id: cause.id, ordinal: occasion.ordinal };
+  const { ordinal, message } = occasion;
+  const timer =
+    'inputs' in cause ? undefined : { key, id: cause.id, ordinal, isMessage: !!message };
   instance.watch?.enter(entry, name, timer);
   noteCommand(replica, occasion);
   let step: Bug = 'apply';
@@ -240,7 +270,7 @@ function runCommand(
     if (step === 'apply') {
       if (!('inputs' in cause)) {
         const firing = { timer: cause, entry, timeMs: occasion.timeMs, thrown: error };
-        noteFailedTimer(replica.failedTimers, instance.observe, firing);
+        if (!message) noteFailedTimer(replica.failedTimers, instance.observe, firing);
         replica.hasher?.failedTimer(cause);
       }
       // The texts of errors differ between releases of Node.js, so none gets into the journal.
@@ -257,17 +287,25 @@ function runCommand(
     }
     outcome = failure;
   }
-  takeEffects(replica, occasion, context);
+  takeEffects(replica, occasion, context, name);
   return outcome;
 }
 
-function takeEffects({ store, hasher }: Replica, occasion: Occasion, context: Context): void {
+function takeEffects(
+  { store, hasher }: Replica,
+  occasion: Occasion,
+  context: Context,
+  command: string,
+): void {
   const { key } = occasion;
   for (const effect of Context.effectsOf(context) ?? []) {
     hasher?.effect(effect);
     if (effect.kind === 'setTimer') store.timers.set(effect.timer);
     else if (effect.kind === 'cancelTimer') store.timers.delete(key, effect.id);
-    else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
+    else if (effect.kind === 'send') {
+      noteSender(store, command);
+      addMessage({ ...occasion, store }, key, effect);
+    } else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
   }
 }
 

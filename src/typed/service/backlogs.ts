@@ -2,6 +2,7 @@
 
 import { boundsOf, isBlocking, lowestOf } from './journal.ts';
 import { type Consumer, consumerIn, isUpgraded } from './marks.ts';
+import { failedName } from './messages/formats.ts';
 import type { ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
@@ -25,6 +26,7 @@ export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
   if (marks.consumers.length === 0 && !isUpgraded(marks)) return [];
   const { failedCounts } = store.journal.tally;
   const names = new Set([...marks.consumers.map(({ name }) => name), ...failedCounts.keys()]);
+  names.delete(failedName);
   return Array.from(names, (name) => {
     const consumer = consumerIn(marks, name);
     const lag = consumer === undefined ? idle : lagOf(store, version, consumer);

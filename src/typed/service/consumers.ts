@@ -35,6 +35,7 @@ import {
   ownedRanges,
   type ReadKind,
 } from './marks.ts';
+import { failedName } from './messages/formats.ts';
 import { isPlace, type Loss, type Place, startOf } from './pages.ts';
 import type { ServiceStore } from './store.ts';
 
@@ -74,10 +75,10 @@ export function applyConsumerStep(scene: Scene, step: unknown): Failure | undefi
     return invalid('the step of a consumer is not valid');
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
+  const isReader = consumer?.isHold === false || step.name === failedName;
   if (step.kind === 'open') return open(marks, step);
   if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
-  else if (step.kind === 'settle' && (!step.isRetried || consumer?.isHold === false))
-    settleFailed(scene, step);
+  else if (step.kind === 'settle' && (!step.isRetried || isReader)) settleFailed(scene, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
   else if (step.kind !== 'configure') applyRunnerStep(scene, consumer, step);

@@ -1,20 +1,25 @@
-// The context of one command. It collects the command's events and timers, which take effect only
-// if the command succeeds.
+// The context of one command. It collects the command's events, messages and timers, which take
+// effect only if the command succeeds.
 
 import { createHash } from 'node:crypto';
+import { causeIn, type Kept } from '../commands/kept-cause.ts';
 import type { CommandContext } from '../commands/operations.ts';
 import type { CommandEntry } from '../definition.ts';
-import { encodeValue, isKey, keyLengthMax } from './formats.ts';
+import { decodeValue, encodeValue, isKey, keyLengthMax } from './formats.ts';
+import { addressOf, placeOf } from './messages/addresses.ts';
+import { messageLimits } from './messages/formats.ts';
+import type { Sent } from './messages/sending.ts';
 import type { Timer } from './store.ts';
 import type { Version } from './versions.ts';
 
 export type Effect =
   | { readonly kind: 'emit'; readonly name: string; readonly data: string }
+  | ({ readonly kind: 'send' } & Sent)
   | { readonly kind: 'setTimer'; readonly timer: Timer }
   | { readonly kind: 'cancelTimer'; readonly id: string };
 
 export const effectLimits = {
-  /** Events and changes of timers of one command. */
+  /** Events, messages and changes of timers of one command. */
   countMax: 10_000,
   /** Characters of their encoded data and inputs together. */
   lengthMax: 1_048_576,
@@ -32,7 +37,7 @@ export class Refused extends Error {
   }
 }
 
-/** One run of a command. An entry that fires timers has several, which `ordinal` counts. */
+/** One run of a command. An entry of timers or messages has several, which `ordinal` counts. */
 export interface Occasion {
   readonly version: Version;
   readonly entry: CommandEntry;
@@ -40,6 +45,8 @@ export interface Occasion {
   readonly key: string;
   readonly timeMs: number;
   readonly caller?: string | undefined;
+  /** Present if the command runs for a message. */
+  readonly message?: { readonly refusal: string | undefined };
 }
 
 /**
@@ -74,6 +81,12 @@ export class Context implements CommandContext {
     return this.#occasion.caller;
   }
 
+  get refusal(): CommandContext['refusal'] {
+    const text = this.#occasion.message?.refusal;
+    const [code, details] = text === undefined ? [] : (decodeValue(text) as [string, Kept?]);
+    return code === undefined ? undefined : { code, details: causeIn(details) };
+  }
+
   get random(): CommandContext['random'] {
     return () => Number(this.#draw().readBigUInt64BE() >> 11n) / 2 ** 53;
   }
@@ -96,11 +109,32 @@ export class Context implements CommandContext {
     };
   }
 
+  get send(): CommandContext['send'] {
+    return (target: unknown, given?: unknown, options?: { readonly onRefusal?: unknown }) => {
+      const { version, caller } = this.#occasion;
+      // Earlier releases refuse a definition with a name, so none of their replicas gets here.
+      if (version.definition.name === undefined)
+        throw new TypeError('send: a service that sends messages needs the option name');
+      const { service, command, key } = addressOf(target, given);
+      const input = encodedArgument('send', given);
+      if (input.length > messageLimits.lengthMax)
+        throw new RangeError(
+          `send: an input may have ${messageLimits.lengthMax} characters as JSON; send a part, or a reference`,
+        );
+      const [odd] = Object.keys(options ?? {}).filter((name) => name !== 'onRefusal');
+      if (odd !== undefined)
+        throw new TypeError(`send: its option is onRefusal, not ${shown(odd)}`);
+      const hasAnswer = options !== undefined && 'onRefusal' in options;
+      const onRefusal = hasAnswer ? this.#ownCommand('onRefusal', options.onRefusal) : undefined;
+      const message = { command, key, input, caller, onRefusal };
+      this.#add({ kind: 'send', service, message }, input.length);
+    };
+  }
+
   get setTimer(): CommandContext['setTimer'] {
-    return (id, when, command, given) => {
+    return (id: string, when: unknown, target: unknown, given?: unknown) => {
       checkId(id);
-      if (!this.#occasion.version.commands.has(command))
-        throw new TypeError(`setTimer: the machine has no command ${shown(command)}`);
+      const command = this.#ownCommand('setTimer', target);
       const input = encodedArgument('setTimer', given);
       const timer = { key: this.key, id, dueMs: dueMsOf(when, this.timeMs), command, input };
       this.#add({ kind: 'setTimer', timer }, input.length);
@@ -114,13 +148,21 @@ export class Context implements CommandContext {
     };
   }
 
+  #ownCommand(method: string, target: unknown): string {
+    const { commands, definition } = this.#occasion.version;
+    const { service, command = target } = placeOf(target) ?? {};
+    const isOwn = !service || !definition.name || service === definition.name;
+    if (isOwn && commands.has(command as string)) return command as string;
+    throw new TypeError(`${method}: the machine has no command ${shown(command)}`);
+  }
+
   #add(effect: Effect, length: number): void {
     const { countMax, lengthMax } = effectLimits;
     this.#effects ??= [];
     this.#effectLength += length;
     if (this.#effects.length === countMax || this.#effectLength > lengthMax)
       throw new RangeError(
-        `a command may have ${countMax} events and changes of timers, with ${lengthMax} characters of data together; divide its work`,
+        `a command may have ${countMax} events, messages and changes of timers, with ${lengthMax} characters of data together; divide its work`,
       );
     this.#effects.push(effect);
   }

@@ -15,7 +15,14 @@ import {
 import type { CommandEntry } from '../definition.ts';
 import { isKey } from './formats.ts';
 import { addRecord, boundsOf } from './journal.ts';
-import { type Consumer, isListOf, isStretch, type LostDelivery, type Stretch } from './marks.ts';
+import {
+  type Consumer,
+  isListOf,
+  isReadKind,
+  isStretch,
+  type LostDelivery,
+  type Stretch,
+} from './marks.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
@@ -113,7 +120,7 @@ function trySetAside(scene: Scene, consumer: string, { position, final }: Failur
     return false;
   const { key, id, attempt, error } = final;
   const found = recordAt(store, { position, key });
-  if (found === undefined || found.kind === 'failed') return false;
+  if (found === undefined || !isReadKind(found.kind)) return false;
   const { kind, name, data, again } = found;
   const record = { kind, name, timeMs: again?.timeMs ?? found.timeMs, data };
   const failed: Failed = { id, attempt, error, record };
@@ -156,7 +163,7 @@ export function settleFailed(
   addRecord(store, scene, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
 }
 
-function recordAt({ journal }: ServiceStore, place: RecordPlace): JournalRecord | undefined {
+export function recordAt({ journal }: ServiceStore, place: RecordPlace): JournalRecord | undefined {
   for (const record of journal.after(place.position - 1)) {
     if (record.position > place.position) break;
     if (record.key === place.key) return record;

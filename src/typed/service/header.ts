@@ -8,11 +8,19 @@ import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
 import { firstMarks, isMarks, type Marks, mergedMarks, splitMarks } from './marks.ts';
+import {
+  isMessageMarks,
+  type MessageMarks,
+  mergedMessageMarks,
+  splitMessageMarks,
+} from './messages/receipts.ts';
 
 export interface Header extends LogTime {
   /** The version of the state; 0 until the first entry has chosen one. */
   version: number;
   readonly marks: Marks;
+  /** Absent until the partition has sent or received a message. */
+  messages?: MessageMarks;
 }
 
 export function firstHeader(version = 0): Header {
@@ -24,7 +32,8 @@ export function splitHeader(
   header: Header,
   part: { readonly range: KeyRange; readonly isRest: boolean },
 ): Header {
-  return { ...header, marks: splitMarks(header.marks, part) };
+  const messages = header.messages && { messages: splitMessageMarks(header.messages, part) };
+  return { ...header, marks: splitMarks(header.marks, part), ...messages };
 }
 
 export interface Merge {
@@ -51,8 +60,11 @@ export function mergedHeader(
   const [own, other] = [timeAt(target, stampMs), timeAt(source, stampMs)];
   const time = own.timeMs >= other.timeMs ? own : other;
   const version = Math.max(target.version, source.version);
+  const sides = [target.messages, source.messages];
+  const messages = sides.some(Boolean) && { messages: mergedMessageMarks(sides, merge.range) };
+  const marks = mergedMarks(target.marks, source.marks, merge);
   return {
-    header: { version, ...time, marks: mergedMarks(target.marks, source.marks, merge) },
+    header: { version, ...time, marks, ...messages },
     delaysMs: [time.timeMs - own.timeMs, time.timeMs - other.timeMs],
   };
 }
@@ -68,6 +80,7 @@ export function checkedHeader(value: unknown): Header {
   const header = value as Header | undefined;
   if (
     isMarks(header?.marks) &&
+    (header.messages === undefined || isMessageMarks(header.messages)) &&
     [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
     return header;

@@ -59,6 +59,7 @@ function checkJournal({ header: { marks, timeMs }, journal }: Kept): void {
     byteCount += bytes;
   }
   assert(byteCount === journal.byteCount, 'Invariant: the journal counts its bytes');
+  assert(counted.messageCount === tally.messageCount, 'Invariant: the tally counts messages');
   const isCounted =
     counted.failedCounts.size === tally.failedCounts.size &&
     [...counted.failedCounts].every(([name, count]) => tally.failedCounts.get(name) === count);

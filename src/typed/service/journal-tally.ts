@@ -2,8 +2,11 @@
 
 import { assert } from '../../base/assert.ts';
 
-/** `failed` is an event or a refusal at which all attempts of a consumer have failed. */
-export type RecordKind = 'event' | 'refusal' | 'failed';
+/**
+ * `message` is one that its receiver may not have yet. `failed` is an event or a refusal at which
+ * all attempts of a consumer have failed, or a message that has failed without an answer.
+ */
+export type RecordKind = 'event' | 'refusal' | 'failed' | 'message';
 
 interface Counted {
   readonly kind: RecordKind;
@@ -13,17 +16,19 @@ interface Counted {
 
 export class JournalTally {
   /** The sum of `recordBytes`. */
-  readonly bytes: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0 };
+  readonly bytes: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0, message: 0 };
   /** The records of a kind are above this position, so a search need not pass the other kinds. */
-  readonly floors: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0 };
+  readonly floors: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0, message: 0 };
   /** The records of the kind `failed`, by consumer. */
   readonly failedCounts: Map<string, number> = new Map();
+  messageCount = 0;
 
   /** Records are added in the order of their positions. @param sign -1 removes one */
   count({ kind, name, position }: Counted, bytes: number, sign: 1 | -1 = 1): void {
     if (this.bytes[kind] === 0) this.floors[kind] = position - 1;
     this.bytes[kind] += sign * bytes;
     assert(this.bytes[kind] >= 0, 'Invariant: only counted records are dropped');
+    if (kind === 'message') this.messageCount += sign;
     if (kind !== 'failed') return;
     const count = (this.failedCounts.get(name) ?? 0) + sign;
     if (count === 0) this.failedCounts.delete(name);

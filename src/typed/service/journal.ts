@@ -63,11 +63,13 @@ export function trimJournal(store: ServiceStore, version: Version): void {
 
 /** Trims one kind, or both before the journal is upgraded. @returns the next `trimAtMs` */
 function trim(
-  { header: { marks, timeMs }, journal }: ServiceStore,
+  { header, journal }: ServiceStore,
   { keptMs, keptBytes, bytesMax }: Required<JournalBounds>,
   { trimAtMs, kind }: { readonly trimAtMs: number; readonly kind?: ReadKind },
 ): number {
-  let byteCount = kind === undefined ? journal.byteCount : journal.tally.bytes[kind];
+  const { marks, timeMs, messages } = header;
+  const unsentBytes = messages === undefined ? 0 : journal.tally.bytes.message;
+  let byteCount = kind === undefined ? journal.byteCount - unsentBytes : journal.tally.bytes[kind];
   const isFull = byteCount > bytesMax;
   if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
   const roomBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
@@ -76,6 +78,7 @@ function trim(
   const last = { event: 0, refusal: 0, failed: 0 };
   let through = 0;
   for (const record of journal.after(0, kind)) {
+    if (record.kind === 'message') continue;
     const isWanted =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
     if (isWanted && byteCount <= roomBytes && record.position > through) break;
@@ -87,7 +90,7 @@ function trim(
   assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
   assert(through <= marks.lastPosition, 'Invariant: no record is above lastPosition');
   if (through > 0) {
-    journal.dropThrough(through, kind);
+    for (const each of readKinds) if (last[each] > 0) journal.dropThrough(through, each);
     noteDropped(marks.droppedEvents, allHashes, last.event);
     noteDropped(marks.droppedRefusals, allHashes, last.refusal);
     forgetGaps(marks, last.event);

@@ -70,10 +70,12 @@ export class OutcomeHasher {
     else if (effect.kind === 'setTimer') {
       const { id, command, input, dueMs } = effect.timer;
       this.#effects = withNumber(withText(withText(withText(hash, id), command), input), dueMs);
-    } else this.#effects = withText(hash, effect.id);
+    } else if (effect.kind === 'send')
+      this.#effects = withText(withText(hash, effect.message.command), effect.message.input);
+    else this.#effects = withText(hash, effect.id);
   }
 
-  /** The entry of a timer has no outcome that would show this. */
+  /** The entry of a timer or a message has no outcome that would show this. */
   failedTimer({ id }: Timer): void {
     this.#effects = withText(withWord(this.#effects, words.failedTimer), id);
   }

@@ -92,7 +92,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     isLast = !isFull || record.position === through;
     if (!isLast) break;
     [through, count] = [record.position, count + 1];
-    if (record.kind === 'failed' || (record.kind === 'refusal' && !refusals)) continue;
+    if (record.kind !== 'event' && !(record.kind === 'refusal' && refusals)) continue;
     if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
     if (request.key !== undefined && record.key !== request.key) continue;
     records.push(record);

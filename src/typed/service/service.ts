@@ -33,6 +33,8 @@ export interface ServiceDefinition<
   Result = never,
   Public extends string = string,
 > extends SharedDefinition<State, Command, Result, Earlier> {
+  /** Lets the service send and receive messages, which name it so. It must never change. */
+  readonly name?: string;
   /** The commands by name: each is made by `command`, or is a plain function. */
   readonly commands: Commands & ServiceCommands<NoInfer<State>, NoInfer<Events>>;
   /** The reads by name: each is made by `query`, or is a plain function. */
@@ -90,9 +92,10 @@ export interface Service<
   Public extends string = string,
 > extends TypedMachine<State, Command, Result, Queries> {
   readonly definition: TypedMachine<State, Command, Result, Queries>['definition'] & {
+    readonly name?: string;
     readonly publicEvents?: readonly Public[];
   };
-  /** These three are for the definition of the next version. */
+  /** These three are for the definition of the next version; commands also for `send` and timers. */
   readonly commands: Commands;
   readonly queries: Queries;
   readonly events: Events;

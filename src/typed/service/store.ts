@@ -31,14 +31,14 @@ export interface TimerTable {
   all(): Iterable<Timer>;
 }
 
-/** An event, a refusal, or one of them that has failed for good. */
+/** An event, a refusal, a message, or one of them that has failed for good. */
 export interface JournalRecord {
   /** Grows from one record of a key to the next, whichever partition has the key. */
   readonly position: number;
   readonly key: string;
   readonly timeMs: number;
   readonly kind: RecordKind;
-  /** The name of the event, of the refused command, or of the consumer that has failed. */
+  /** The name of the event, the refused command, the receiving service or the failed consumer. */
   readonly name: string;
   /** By `encodeValue`. */
   readonly data: string;
@@ -57,9 +57,10 @@ export interface JournalTable {
   after(position: number, kind?: RecordKind): Iterable<JournalRecord>;
   /** The sum of `recordBytes` of the events above one position, up to another. */
   eventBytes(after: number, through: number): number;
-  /** Drops the records of a kind, or all in a journal that has none of the kind `failed`. */
-  dropThrough(position: number, kind?: 'event' | 'refusal'): void;
+  dropThrough(position: number, kind: 'event' | 'refusal'): void;
   delete(record: JournalRecord): void;
+  /** Passes over the places that have no message. */
+  deleteMessages(places: readonly Pick<JournalRecord, 'position' | 'key'>[]): void;
 }
 
 /** The methods of a state machine that concern its store as a whole. */

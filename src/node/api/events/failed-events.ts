@@ -7,8 +7,11 @@ import type { MachineRange } from '../routing/machine-keys.ts';
 import { contentOf } from './items.ts';
 import type { Journals } from './journals.ts';
 
-/** As `EventMethods.failedEvents`. */
-export async function listFailed(journals: Journals, request: FailedRequest): Promise<object[]> {
+/** The oldest failures first. */
+export async function listFailed(
+  journals: Journals,
+  request: FailedRequest,
+): Promise<JournalRecord[]> {
   const parts = new Map<MachineRange, JournalRecord[]>();
   await journals.forEach(allHashes, async (range) => {
     parts.set(range, await failedIn(journals, range, request));
@@ -16,11 +19,12 @@ export async function listFailed(journals: Journals, request: FailedRequest): Pr
   return [...parts]
     .flatMap(([range, records]) => (journals.isCurrent(range) ? records : []))
     .sort((one, other) => one.timeMs - other.timeMs)
-    .slice(0, request.limit)
-    .map(({ key, data, timeMs: failedAtMs }) => {
-      const { record, id, attempt, error } = JSON.parse(data) as Failed;
-      return { ...contentOf({ ...record, key }, id), id, attempt, error, failedAtMs };
-    });
+    .slice(0, request.limit);
+}
+
+export function failedEventOf({ key, data, timeMs: failedAtMs }: JournalRecord): object {
+  const { record, id, attempt, error } = JSON.parse(data) as Failed;
+  return { ...contentOf({ ...record, key }, id), id, attempt, error, failedAtMs };
 }
 
 /** @returns whether there was such an event */

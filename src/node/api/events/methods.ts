@@ -3,13 +3,15 @@
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
 import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
+import { failedName } from '../../../typed/service/messages/formats.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
+import { failedMessageOf } from '../messages/failed.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-access.ts';
 import type { Owner } from '../routing/typed-handles.ts';
 import { consume, type Work } from './consuming.ts';
-import { listFailed, settleFailed } from './failed-events.ts';
+import { failedEventOf, listFailed, settleFailed } from './failed-events.ts';
 import { itemsOf } from './following.ts';
 import { Journals } from './journals.ts';
 import { consumeSettings, subscriptionSettings } from './subscribe-options.ts';
@@ -39,6 +41,14 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       return await settleFailed(journalsOf(machine, options), { consumer, id, isRetried });
     };
   }
+  async function failedOf(
+    ...[machine, consumer, options]: Parameters<EventMethods['failedEvents']>
+  ) {
+    const journals = journalsOf(machine, options);
+    const { limit = 100 } = options ?? {};
+    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw badArgument('limit', limit);
+    return await listFailed(journals, { consumer, limit });
+  }
   return {
     subscribe: subscribe as EventMethods['subscribe'],
     async consume(machine, given, options) {
@@ -50,13 +60,15 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     },
     async failedEvents(machine, consumer, options) {
       if (!isName(consumer)) throw badArgument('consumer', consumer);
-      const journals = journalsOf(machine, options);
-      const { limit = 100 } = options ?? {};
-      if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw badArgument('limit', limit);
-      return (await listFailed(journals, { consumer, limit })) as never;
+      return (await failedOf(machine, consumer, options)).map(failedEventOf) as never;
     },
     retryFailedEvent: settling(true),
     removeFailedEvent: settling(false),
+    failedMessages: async (machine, options) =>
+      (await failedOf(machine, failedName, options)).map(failedMessageOf),
+    retryFailedMessage: (machine, id, options) => settling(true)(machine, failedName, id, options),
+    removeFailedMessage: (machine, id, options) =>
+      settling(false)(machine, failedName, id, options),
     async consumers(machine, options) {
       const journals = journalsOf(machine, options);
       const parts = new Map<MachineRange, ConsumerProgress[]>();

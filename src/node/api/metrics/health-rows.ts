@@ -17,6 +17,16 @@ interface HealthRow extends Described {
 }
 
 export const healthRows: readonly HealthRow[] = [
+  rowOf('messages', sum, {
+    unit: '{message}',
+    description: 'Messages that are unsent, or have failed without an answer. Absent without any.',
+    labels: ['state'],
+  }),
+  rowOf('message.delay', Math.max, {
+    unit: 's',
+    description: 'How long the oldest unsent message has waited.',
+    labels: [],
+  }),
   rowOf('queue.jobs', sum, {
     unit: '{job}',
     description:

@@ -8,6 +8,7 @@ import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
+import type { Relay } from './messages.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 /**
@@ -36,6 +37,8 @@ export interface Api extends Shared {
   readonly rebuilding: Set<PartitionId>;
   /** @owner api/comparison */
   readonly healings: Map<PartitionId, Healing>;
+  /** @owner api/messages */
+  readonly relays: Map<PartitionId, Relay>;
 }
 
 export function newApi(shared: Shared, control: Control): Api {
@@ -50,5 +53,6 @@ export function newApi(shared: Shared, control: Control): Api {
     sessions: newOwnSessions(),
     rebuilding: new Set(),
     healings: new Map(),
+    relays: new Map(),
   };
 }

@@ -14,9 +14,10 @@ import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './switching.ts';
 
 /** Called when a replica has applied entries, among them the first entry of each leader. */
-export function noteAgendaChanged({ serviceSteps }: Replicas, partition: Partition): void {
-  if (partition.raft.role === Role.leader && partition.machine?.agenda !== undefined)
-    serviceSteps.changed.add(partition);
+export function noteAgendaChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
+  if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
+  serviceSteps.changed.add(partition);
+  owner.onServiceApplied(partition);
 }
 
 /** Called at every tick. It wakes a sleeping partition only to append a step. */

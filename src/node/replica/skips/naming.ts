@@ -77,7 +77,7 @@ export class MachineWatch implements CommandWatch {
     const what =
       timer === undefined
         ? command
-        : `${command} of the timer ${shown(timer.id)} of the key ${shown(timer.key)}`;
+        : `${command} of ${timer.isMessage ? 'a message to' : `the timer ${shown(timer.id)} of`} the key ${shown(timer.key)}`;
     return { ...place, timer: timer?.ordinal, what };
   }
 }

@@ -39,6 +39,8 @@ export const findingCauses = [
   'backup-behind',
   'consumer-stuck',
   'events-failed',
+  'messages-waiting',
+  'messages-failed',
   'timer-failed',
   'schedule-overdue',
   'schedule-failed',

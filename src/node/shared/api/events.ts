@@ -155,6 +155,19 @@ export type FailedEvent<Service extends AnyService> = Delivery<Service, true> & 
   readonly failedAtMs: number;
 };
 
+/** A message that has failed without an `onRefusal`, or an `onRefusal` that has failed. */
+export interface FailedMessage {
+  readonly id: string;
+  readonly from: { readonly service: string; readonly key: string };
+  readonly key: string;
+  readonly command: string;
+  readonly input: unknown;
+  /** As `context.refusal`. The log event `message-failed` has the text of an error. */
+  readonly refusal: { readonly code: string; readonly details: unknown };
+  /** Milliseconds since 1970. */
+  readonly failedAtMs: number;
+}
+
 /** A `consumer` or a `hold`. */
 export interface ConsumerStatus {
   readonly name: string;
@@ -223,6 +236,15 @@ export interface EventMethods {
     id: string,
     options?: WaitOptions,
   ): Promise<boolean>;
+  /** The messages that have failed in this service, with the order and limits of `failedEvents`. */
+  failedMessages(
+    machine: AnyService,
+    options?: WaitOptions & { readonly limit?: number },
+  ): Promise<FailedMessage[]>;
+  /** Runs a failed message again. Resolves with whether there was such a message. */
+  retryFailedMessage(machine: AnyService, id: string, options?: WaitOptions): Promise<boolean>;
+  /** Resolves with whether there was such a message. */
+  removeFailedMessage(machine: AnyService, id: string, options?: WaitOptions): Promise<boolean>;
   /** The consumers and holds of a service, by name. */
   consumers(machine: AnyService, options?: WaitOptions): Promise<ConsumerStatus[]>;
   /**

@@ -25,6 +25,7 @@ export type FeatureName =
   | 'callers'
   | 'queues'
   | 'cuts'
+  | 'messages'
   | 'outcomes';
 
 /** A member that keeps the cluster from using a feature. */

@@ -18,6 +18,11 @@ import {
 import { serviceStepCodec, timersSkippedMax } from '../../../ports/service-steps.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, LogEntry, type LogIndex, type Term } from '../../../raft/types.ts';
+import {
+  decodeMessageStep,
+  encodeMessageStep,
+  messagesType,
+} from '../../../typed/service/messages/formats.ts';
 import { type Gaps, originalIndex } from './gaps.ts';
 import {
   commandsMax,
@@ -27,7 +32,13 @@ import {
   ledgerPayload,
 } from './ledger-entries.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
-import { encodePayload, OutgoingPayload, payloadTimestamp } from './payload.ts';
+import {
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+  payloadTimestamp,
+  payloadType,
+} from './payload.ts';
 import { systemTypes } from './system-types.ts';
 
 /** The skips that a node keeps, and also its stops. */
@@ -39,7 +50,7 @@ export interface NamedEntry {
   /** As the application knows it (`gaps.ts`). A command of a session has an index of its own. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** Which of the timers that the entry fires, from 0. */
+  /** Which of the timers or messages that the entry runs, from 0. */
   readonly timer?: number | undefined;
   readonly split?: { readonly targetId: PartitionId; readonly version: number } | undefined;
   readonly merge?: { readonly sourceId: PartitionId; readonly version: number } | undefined;
@@ -107,8 +118,8 @@ export function stopText(stop: Stop): string {
 
 /**
  * The entries as every replica takes them. A command of a session or ticket keeps its place under
- * the type `_skipped`, a step that fires timers leaves the skipped ones out, and any other skipped
- * entry is empty.
+ * the type `_skipped`, a step of timers or messages leaves the skipped ones out, and any other
+ * skipped entry is empty.
  *
  * @param skips those of this partition
  */
@@ -142,6 +153,13 @@ function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): E
   if (own.length === 0) return entry;
   const timers = own.flatMap(({ timer }) => timer ?? []).slice(0, timersSkippedMax);
   if (timers.length === 0) return withPayload(entry, undefined);
+  if (payloadType(entry) === messagesType) {
+    const batch = { ...decodeMessageStep(decodePayload(entry).data), skipped: timers };
+    return withPayload(
+      entry,
+      new OutgoingPayload(utf8Bytes(messagesType), encodeMessageStep(batch)),
+    );
+  }
   const step = encode(serviceStepCodec, { kind: 'fireExcept', timers });
   return withPayload(entry, new OutgoingPayload(utf8Bytes(systemTypes.service), step));
 }

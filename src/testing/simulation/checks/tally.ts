@@ -13,6 +13,7 @@ import type {
   StateMachine,
 } from '../../../ports/state-machine.ts';
 import { isConsumerStep } from '../../../typed/service/calls.ts';
+import { messagesType } from '../../../typed/service/messages/formats.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../records/applied-order.ts';
 import type { Counts, Tally } from '../records/ranges.ts';
@@ -62,6 +63,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       for (const entry of entries) {
         // A step of a service concerns all keys of its partition.
         if (entry.type === serviceStepType || isConsumerStep(entry)) continue;
+        if (entry.type === messagesType) continue;
         const key = play?.keyOf(entry);
         if (play && key === undefined) continue;
         const hash =

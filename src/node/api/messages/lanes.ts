@@ -1,0 +1,220 @@
+// Sends the messages of one partition to one other. A batch is an ordinary write without a session,
+// fenced by the range for which it was made. It has all messages for that range that are not known
+// to be received, up to its positions, so batches may be repeated, late or out of order.
+
+import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { hashEnd } from '../../../cluster/hash-ranges.ts';
+import { Failure, outcomeCodec } from '../../../typed/commands/outcome.ts';
+import type { Answer } from '../../../typed/instance.ts';
+import { hashRange } from '../../../typed/service/deliveries.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import {
+  type Batch,
+  type BatchReport,
+  encodeMessageStep,
+  messageLimits,
+  messagesType,
+  type Relayed,
+} from '../../../typed/service/messages/formats.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import { obstaclesOf, retry, whenMisrouted } from '../../peers/index.ts';
+import {
+  awaitSwitch,
+  checkedWrite,
+  checkRoom,
+  isLed,
+  isWrittenHere,
+  observeMassEvent,
+  partitionOf,
+  routedVersion,
+  writeHere,
+  writeThere,
+} from '../../replica/index.ts';
+import type { CommitResult } from '../../shared/index.ts';
+import { packResult } from '../../shared/index.ts';
+import { query } from '../routing/route.ts';
+import type { Api } from '../state/context.ts';
+import type { Lane, Relay } from '../state/messages.ts';
+
+/** Each hash that waits costs the receiver a mark. Beyond so many, all later messages wait too. */
+export const heldCountMax = 256;
+const batchBytesMax = 262_144;
+/** Election timeouts between two attempts of held messages, each of which may be a write. */
+const pauseElectionsMax = 8;
+/** The attempts after which the reason is logged, once. */
+const loggedFailureCount = 5;
+
+const outcomes = outcomeCodec(dataCodec);
+
+/** Whether the relay still speaks for its partition. */
+export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
+  const { partition, term, map } = relay;
+  if (relays.get(partition.id) !== relay || cluster.map !== map) return false;
+  return partition.raft.currentTerm === term && isLed(replicas, partition);
+}
+
+/** The bytes that a step of messages should have at most. */
+export function stepBytesOf({ settings }: Api): number {
+  return Math.min(batchBytesMax, settings.entryBytesMax / 2);
+}
+
+/** Sends batches until all that is left must wait. Never rejects. */
+export async function drain(
+  api: Api,
+  relay: Relay,
+  lane: Lane,
+  onProgress: () => void,
+): Promise<void> {
+  if (lane.isBusy) return;
+  lane.isBusy = true;
+  try {
+    while (!lane.isPaused && lane.queue.size > 0 && isCurrent(api, relay)) {
+      const [obstacle] = obstaclesOf(api.peers, 'messages');
+      if (obstacle !== undefined)
+        throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
+      if (lane.early !== undefined) await askVersion(api, relay, lane);
+      const batch = nextBatch(api, relay, lane);
+      const commit = batch && (await write(api, relay, { lane, batch }));
+      if (batch === undefined || commit === undefined) return;
+      settle(api, relay, { lane, batch, commit });
+      onProgress();
+    }
+  } catch (error) {
+    lane.isPaused = true;
+    postpone(api, relay, lane, messageOf(error));
+  } finally {
+    lane.isBusy = false;
+  }
+}
+
+/** Lets the lane try everything again, once no batch is under way. @returns whether it may */
+export function tryResume({ node }: Api, lane: Lane): boolean {
+  if (lane.isBusy || node.tickCount < (lane.retryTick ?? Infinity)) return false;
+  lane.isPaused = false;
+  lane.retryTick = undefined;
+  lane.held.clear();
+  for (const message of lane.queue) if (message.firstVersion > lane.version) lane.early = message;
+  return true;
+}
+
+/** A receiver without a leader is tried again soon, because that costs no write. */
+function postpone(api: Api, { partition }: Relay, lane: Lane, reason: string): void {
+  const { node, settings, replicas } = api;
+  const ticksMax = settings.electionTicks * (lane.isPaused ? 1 / 4 : pauseElectionsMax);
+  const retryTick = node.tickCount + Math.ceil(Math.min(2 ** lane.failureCount, ticksMax));
+  const isFirst = lane.retryTick === undefined;
+  lane.retryTick = Math.min(lane.retryTick ?? retryTick, retryTick);
+  if (!isFirst || ++lane.failureCount !== loggedFailureCount) return;
+  const fields = { partitionId: partition.id, receiver: lane.partitionId, reason };
+  observeMassEvent(replicas, { level: 'warn', name: 'messages-delayed', fields });
+}
+
+const versionCall = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
+
+/** A plain version would take a batch for a damaged command, so it must never get one. */
+async function askVersion(api: Api, relay: Relay, lane: Lane): Promise<void> {
+  const { partitionId } = lane;
+  const options = { consistency: 'local', timeoutMs: api.settings.electionMs } as const;
+  const { answer } = await query(api, () => partitionId, encodeRequest(versionCall, 0), options);
+  const version = (dataCodec.decode(answer) as Answer)[1] as number;
+  const { firstVersion = 0, command = '' } = lane.early ?? {};
+  lane.version = Math.max(lane.version, version);
+  lane.early = undefined;
+  if (lane.version >= firstVersion) return;
+  // Some machines switch only while a caller waits for that.
+  const waiting = { timeoutMs: api.settings.electionMs };
+  void awaitSwitch(api.replicas, { partitionId, version, command }, waiting).then(
+    () => (lane.retryTick = api.node.tickCount),
+    (error: unknown) => postpone(api, relay, lane, messageOf(error)),
+  );
+}
+
+function nextBatch(api: Api, relay: Relay, lane: Lane): Batch | undefined {
+  const { held, version, range, lastVersion } = lane;
+  const messages: Relayed[] = [];
+  let [through, roomBytes] = [0, stepBytesOf(api)];
+  for (const message of lane.queue) {
+    const { position, fromHash } = message;
+    const isHeld = held.has(fromHash) || message.firstVersion > version;
+    if (!isHeld) roomBytes -= Buffer.byteLength(JSON.stringify(message));
+    const isFull =
+      messages.length >= messageLimits.countMax || (roomBytes < 0 && messages.length > 0);
+    if (position > through && (isFull || held.size >= heldCountMax)) break;
+    through = position;
+    if (!isHeld) messages.push(message);
+    else if (!held.has(fromHash)) {
+      held.set(fromHash, position);
+      postpone(api, relay, lane, `it runs version ${version}, which lacks ${message.command}`);
+    }
+  }
+  if (messages.length === 0) return undefined;
+  const positions = evenSpans(0);
+  advance(positions, relay.range, through);
+  for (const [hash, first] of held)
+    update(positions, hashRange(hash), (old) => Math.min(old, first - 1));
+  const { service, space, unsentBytes } = relay;
+  return { kind: 'batch', service, space, positions, unsentBytes, range, lastVersion, messages };
+}
+
+interface Sending {
+  readonly lane: Lane;
+  readonly batch: Batch;
+}
+
+/** @returns undefined if the relay has ended, and with it what it knew of the ranges */
+async function write(
+  api: Api,
+  relay: Relay,
+  { lane, batch }: Sending,
+): Promise<CommitResult | undefined> {
+  const { replicas, peers, settings } = api;
+  // A silent leader must not hold the lane for long, and a slow one must get enough time.
+  const timeoutMs = settings.electionMs * 2 ** Math.min(lane.failureCount, 4);
+  const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), { timeoutMs });
+  return await retry(peers, checked, whenMisrouted, async () => {
+    if (!isCurrent(api, relay)) return undefined;
+    const partition = partitionOf(replicas, lane.partitionId);
+    checkRoom(replicas, partition, checked);
+    const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
+    return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
+  });
+}
+
+/** @throws the failure of a batch that the receiver has not understood */
+function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: CommitResult }): void {
+  const { lane, batch, commit } = sent;
+  const { held, answered, reason } = reportIn(api, lane, commit);
+  for (const [at, message] of batch.messages.entries()) {
+    const { position, from, fromHash, command, key, hash } = message;
+    if (held.includes(at)) {
+      lane.held.set(fromHash, Math.min(position, lane.held.get(fromHash) ?? position));
+      continue;
+    }
+    lane.queue.delete(message);
+    if (answered.includes(at)) relay.answered.add(message);
+    else {
+      const place = lane.space * hashEnd + hash;
+      relay.delivered.push([position, from, command, key, place, commit.timestamp]);
+      noteSettled(relay, message);
+    }
+  }
+  if (held.length > 0) postpone(api, relay, lane, reason);
+  else if (lane.held.size === 0) lane.failureCount = 0;
+}
+
+function reportIn({ replicas }: Api, lane: Lane, { result }: CommitResult): BatchReport {
+  if (result === undefined) return { held: [], answered: [], reason: '' };
+  // Of a machine in another thread, this one has only the bytes of a result.
+  const bytes = packResult(partitionOf(replicas, lane.partitionId).machine, result) as Uint8Array;
+  const failure = (result instanceof Failure ? result : outcomes.decode(bytes)) as Failure;
+  if ('held' in failure.error.details) return failure.error.details as object as BatchReport;
+  throw failure.toError(false);
+}
+
+export function noteSettled({ unsettled, answered }: Relay, message: Relayed): void {
+  const own = unsettled.get(message.from);
+  own?.delete(message);
+  answered.delete(message);
+  if (own?.size === 0) unsettled.delete(message.from);
+}

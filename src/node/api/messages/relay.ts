@@ -1,0 +1,267 @@
+// The leader of a partition relays its messages as soon as it has applied the commands that send
+// them. It reads only applied state, so it needs no lease: whatever a deposed leader sends is true.
+// A relay exists only while there are messages (docs/internals/messages.md).
+
+import { isKommanderError } from '../../../base/errors.ts';
+import {
+  hashEnd,
+  hashOfKey,
+  partitionOfHash,
+  plainHashes,
+  spaceOfHash,
+} from '../../../cluster/hash-ranges.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import type { Answer } from '../../../typed/instance.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import {
+  encodeMessageStep,
+  messageLimits,
+  messagesType,
+  type Relayed,
+} from '../../../typed/service/messages/formats.ts';
+import {
+  type OutboxPage,
+  type OutboxRequest,
+  outboxCall,
+  type Receiver,
+} from '../../../typed/service/messages/outbox.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import {
+  checkedWrite,
+  isAtVersion,
+  isLed,
+  type Partition,
+  partitionMoved,
+  routedVersion,
+  writeHere,
+} from '../../replica/index.ts';
+import { nowMs, spaceOfName, Waits } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Lane, Relay, WantedMessages } from '../state/messages.ts';
+import { drain, isCurrent, noteSettled, stepBytesOf, tryResume } from './lanes.ts';
+
+/** Called when a leader has applied entries, among them the first one of its term. */
+export function relayMessages(api: Api, partition: Partition): void {
+  if (partition.versioning?.agenda.hasName !== true) return;
+  // Only a machine in this thread can tell at once.
+  if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
+    return;
+  const relay = relayOf(api, partition);
+  if (relay !== undefined) void read(api, relay);
+}
+
+/** Undefined unless this node leads the partition, and that has keys. */
+export function relayOf(api: Api, partition: Partition): Relay | undefined {
+  const { relays, replicas, cluster } = api;
+  const known = relays.get(partition.id);
+  if (known !== undefined && isCurrent(api, known)) return known;
+  known?.waits.fail(partitionMoved(partition.id));
+  relays.delete(partition.id);
+  const range = cluster.map.entries.get(partition.id)?.range;
+  // The target of a split may lead before the map has it.
+  const isKeyless = range === undefined && partition.ranging.applied.version === 0;
+  if (isKeyless || !isLed(replicas, partition)) return undefined;
+  const relay: Relay = {
+    partition,
+    term: partition.raft.currentTerm,
+    map: cluster.map,
+    space: spaceOfHash(range?.fromHash ?? 0),
+    range: range ? plainHashes(range) : { fromHash: 0, endHash: 0 },
+    service: '',
+    unsentBytes: 0,
+    position: 0,
+    readIndex: 0,
+    reading: 'failed',
+    unsettled: new Map(),
+    answered: new Set(),
+    lanes: new Map(),
+    delivered: [],
+    isForgetting: false,
+    waits: new Waits(),
+  };
+  relays.set(partition.id, relay);
+  return relay;
+}
+
+/** Called at every tick. */
+export function tickRelays(api: Api): void {
+  const { relays, node, settings } = api;
+  if (relays.size === 0) return;
+  for (const known of [...relays.values()]) {
+    const relay = isCurrent(api, known) ? known : renewed(api, known);
+    if (relay === undefined) continue;
+    const { partition, waits, lanes, answered, unsettled, delivered } = relay;
+    waits.expire(nowMs(api), () => partitionMoved(partition.id));
+    const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
+    if (relay.reading === 'failed' || isSweep) void read(api, relay, isSweep);
+    for (const lane of lanes.values()) if (tryResume(api, lane)) send(api, relay, lane);
+    if (delivered.length > 0) void forget(api, relay);
+    else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
+      relays.delete(partition.id);
+  }
+}
+
+function renewed(api: Api, { partition }: Relay): Relay | undefined {
+  return relayOf(api, api.replicas.partitions.get(partition.id) ?? partition);
+}
+
+/** Whether messages are under way, and do not just wait. */
+export function isRelaying({ relays }: Api): boolean {
+  return [...relays.values()].some(
+    ({ reading, lanes, delivered }) =>
+      reading !== 'idle' ||
+      delivered.length > 0 ||
+      [...lanes.values()].some((lane) => lane.queue.size > 0 && lane.failureCount < 3),
+  );
+}
+
+/**
+ * Reads the new messages of the journal, and sends them. Never rejects: the next tick tries again.
+ * @param isSweep also looks for the answered messages that no caller waits for
+ */
+export async function read(api: Api, relay: Relay, isSweep = false): Promise<void> {
+  const isBusy = relay.reading === 'busy' || relay.reading === 'again';
+  relay.reading = 'again';
+  if (isBusy) return;
+  try {
+    while (relay.reading === 'again' && isCurrent(api, relay)) {
+      relay.reading = 'busy';
+      const index = relay.partition.applying.lastApplied;
+      const watched = isSweep || relay.waits.length > 0 ? nextWatched(relay) : [];
+      const page = await pageOf(api, relay, watched);
+      for (const at of page.gone) noteSettled(relay, watched[at] as Relayed);
+      for (const each of page.messages) enqueue(api, relay, each);
+      relay.service = page.service;
+      relay.unsentBytes = page.unsentBytes;
+      relay.position = page.through;
+      if (page.isLast) relay.readIndex = index;
+      else relay.reading = 'again';
+      for (const lane of relay.lanes.values()) if (lane.queue.size > 0) send(api, relay, lane);
+      settleWaits(relay);
+    }
+    relay.reading = 'idle';
+  } catch (error) {
+    relay.reading = 'failed';
+    noteFailure(api, relay, error);
+  }
+}
+
+/** They take turns, so that none is left out for ever. */
+function nextWatched({ answered }: Relay): Relayed[] {
+  const watched: Relayed[] = [];
+  for (const message of answered) if (watched.push(message) === messageLimits.countMax) break;
+  for (const message of watched) if (answered.delete(message)) answered.add(message);
+  return watched;
+}
+
+/** A page counts only if the state had the range of the relay throughout. */
+async function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
+  const { partition, position: after, range } = relay;
+  const { applied } = partition.ranging;
+  const check = (): void => {
+    const isSame = partition.ranging.applied === applied && range.endHash > 0;
+    if (!isSame || !isAtVersion(partition, routedVersion(api.replicas, partition.id)))
+      throw partitionMoved(partition.id);
+  };
+  const request: OutboxRequest = {
+    after,
+    watched: watched.map(({ position, from }) => ({ position, key: from })),
+  };
+  const call = { name: outboxCall, key: '', firstVersion: 1, lastVersion: 1, inputs: [request] };
+  check();
+  const bytes = await partition.machine?.query?.(encodeRequest(call, 0));
+  check();
+  return JSON.parse((dataCodec.decode(bytes as Uint8Array) as Answer)[1] as string) as OutboxPage;
+}
+
+function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]): void {
+  const { map, range, unsettled } = relay;
+  const { from, key } = given.message;
+  // A command that was written to a partition by its number may have a key of another.
+  const ownHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
+  const fromHash = Math.min(ownHash, range.endHash - 1);
+  const message = { ...given.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
+  unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
+  const lane = given.receiver && laneOf(api, relay, given.receiver, message.hash);
+  lane?.queue.add(message);
+  if (lane !== undefined && message.firstVersion > lane.version && lane.retryTick === undefined)
+    lane.early = message;
+}
+
+/** Undefined until a later map has the receiver's partitions. */
+function laneOf(api: Api, relay: Relay, receiver: Receiver, hash: number): Lane | undefined {
+  const { map, lanes } = relay;
+  const { machine, oldestVersion: version, newestVersion: lastVersion } = receiver;
+  const named = machine ? spaceOfName(api.settings, map, machine) : 0;
+  const space = machine === undefined ? relay.space : named;
+  if (space === undefined) return undefined;
+  const partitionId = partitionOfHash(map.ranges, space * hashEnd + hash);
+  const range = map.entries.get(partitionId)?.range;
+  if (range === undefined || lanes.has(partitionId)) return lanes.get(partitionId);
+  const lane: Lane = {
+    partitionId,
+    space,
+    range: plainHashes(range),
+    lastVersion,
+    version,
+    early: undefined,
+    queue: new Set(),
+    held: new Map(),
+    isBusy: false,
+    isPaused: false,
+    retryTick: undefined,
+    failureCount: 0,
+  };
+  lanes.set(partitionId, lane);
+  return lane;
+}
+
+function send(api: Api, relay: Relay, lane: Lane): void {
+  void drain(api, relay, lane, () => {
+    settleWaits(relay);
+    if (relay.delivered.length >= messageLimits.countMax) void forget(api, relay);
+    // An answer may have run before its sender has learned of the refusal.
+    if (relay.answered.size > 0 && relay.waits.length > 0) void read(api, relay);
+  });
+}
+
+function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
+  waits.settle((wanted: WantedMessages) => {
+    if (readIndex < wanted.index) return undefined;
+    wanted.position ??= position;
+    const [first] = unsettled.get(wanted.key) ?? [];
+    return first === undefined || first.position > wanted.position || undefined;
+  });
+}
+
+/** Deletes the received messages from the journal. Never rejects: the next tick tries again. */
+async function forget(api: Api, relay: Relay): Promise<void> {
+  const { replicas } = api;
+  const { partition, delivered } = relay;
+  if (relay.isForgetting) return;
+  relay.isForgetting = true;
+  try {
+    do {
+      if (!isCurrent(api, relay)) return;
+      let roomBytes = stepBytesOf(api);
+      const end = delivered.findIndex((each, at) => {
+        roomBytes -= Buffer.byteLength(JSON.stringify(each));
+        return roomBytes < 0 && at > 0;
+      });
+      const messages = delivered.slice(0, end === -1 ? undefined : end);
+      const data = encodeMessageStep({ kind: 'forget', messages });
+      const write = checkedWrite(replicas, messagesType, data, { forward: false });
+      await writeHere(replicas, partition, write, routedVersion(replicas, partition.id));
+      delivered.splice(0, messages.length);
+    } while (delivered.length >= messageLimits.countMax);
+  } catch (error) {
+    noteFailure(api, relay, error);
+  } finally {
+    relay.isForgetting = false;
+  }
+}
+
+function noteFailure({ observe }: Api, { partition }: Relay, error: unknown): void {
+  const level = isKommanderError(error) ? 'debug' : 'warn';
+  observe({ level, name: 'messages-not-relayed', fields: { partitionId: partition.id, error } });
+}

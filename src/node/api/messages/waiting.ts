@@ -1,0 +1,97 @@
+// Lets a caller wait until the messages of its command have run. The leader of the command's key
+// knows that first, so it is asked; after a failover, a split or a merge, the next one is.
+
+import { nothing, record, text, whole } from '../../../base/codec.ts';
+import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { retry, type Topic } from '../../peers/index.ts';
+import {
+  type Addressed,
+  addressed,
+  callLeader,
+  checkedRead,
+  isAtVersion,
+  ledPartition,
+  partitionMoved,
+  partitionOf,
+  readHere,
+  routedVersion,
+} from '../../replica/index.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import { limitsOf, nowMs, spaceOfName, waited } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { read, relayOf } from './relay.ts';
+
+/** A command that has taken effect. */
+export interface SendingCommand {
+  /** The key of its service in the option `machines`, if it has one. */
+  readonly machine: string | undefined;
+  readonly key: string;
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+}
+
+/** @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED; each says that the command has taken effect */
+export async function awaitMessages(
+  api: Api,
+  { machine, key, ...commit }: SendingCommand,
+  options: WaitOptions,
+): Promise<void> {
+  const { replicas, peers, settings, cluster } = api;
+  const space = (machine && spaceOfName(settings, cluster.map, machine)) || 0;
+  const hash = space * hashEnd + hashOfKey(key, cluster.map.keyRouting);
+  const all = limitsOf(replicas, options);
+  const policy = { isIdempotent: true, mayRetry: (error: Error) => !isFinal(error) };
+  try {
+    await retry(peers, all, policy, () => {
+      const partitionId = partitionOfHash(cluster.map.ranges, hash);
+      const timeoutMs = Math.ceil(settings.electionMs / 2);
+      const rangeVersion = routedVersion(replicas, partitionId);
+      const index = partitionId === commit.partitionId ? commit.index : Number.MAX_SAFE_INTEGER;
+      // A leader that has gone silent must not use up the caller's time.
+      const deadlineMs = Math.min(all.deadlineMs, nowMs(api) + 2 * timeoutMs);
+      return callLeader(replicas, partitionOf(replicas, partitionId), {
+        topic: messagesTopic,
+        request: { partitionId, rangeVersion, timeoutMs, key, index },
+        limits: { deadlineMs, signal: all.signal },
+      });
+    });
+  } catch (error) {
+    if (!isKommanderError(error)) throw error;
+    const cause = isKommanderError(error.cause) ? error.cause : error;
+    throw new FreeKommanderError(
+      'the command has taken effect, but the wait for its messages has ended; they will still run. Repeat it only with the same idempotencyKey',
+      { code: isFinal(cause) ? cause.code : 'WAIT_TIMEOUT', cause, mayHaveCommitted: true },
+    );
+  }
+}
+
+function isFinal(error: Error): boolean {
+  return isKommanderError(error, 'ABORTED') || isKommanderError(error, 'NODE_CLOSED');
+}
+
+type Question = Addressed & Pick<SendingCommand, 'key' | 'index'>;
+
+export const messagesTopic: Topic<Question, void, Api> = {
+  name: 'messages',
+  request: record<Question>({ ...addressed, key: text, index: whole }),
+  response: nothing,
+  isReadOnly: true,
+  async answer(api, { partitionId, rangeVersion, timeoutMs, key, index }) {
+    const { replicas } = api;
+    const partition = ledPartition(replicas, partitionId);
+    const limits = checkedRead(replicas, { timeoutMs });
+    if (partition.applying.lastApplied < index)
+      await readHere(replicas, partition, limits, rangeVersion);
+    if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partitionId);
+    if (partition.versioning?.agenda.hasName !== true) return;
+    const relay = relayOf(api, partition);
+    if (relay === undefined) throw partitionMoved(partitionId);
+    await waited<true>(limits, (wait) => {
+      relay.waits.add(wait, { key, index: partition.applying.lastApplied });
+      void read(api, relay);
+    });
+  },
+};

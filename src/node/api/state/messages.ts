@@ -1,0 +1,64 @@
+// What the leader of a partition knows of the messages that it relays. None of it is needed for
+// safety: a new leader, or a new map, begins with an empty relay.
+
+import type { SpanRange } from '../../../base/hash-spans.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { Delivered, Relayed } from '../../../typed/service/messages/formats.ts';
+import type { Partition } from '../../replica/index.ts';
+import type { Waits } from '../../shared/index.ts';
+
+export interface Relay {
+  readonly partition: Partition;
+  readonly term: Term;
+  readonly map: PartitionMap;
+  readonly space: number;
+  readonly range: SpanRange;
+  /** The sender's name, and the bytes of its messages, as of the last read. */
+  service: string;
+  unsentBytes: number;
+  /** The journal is read through this position, which has all messages up to this entry. */
+  position: number;
+  readIndex: LogIndex;
+  reading: 'idle' | 'busy' | 'again' | 'failed';
+  /** The messages that are not settled, by the key that has sent them, each in order. */
+  readonly unsettled: Map<string, Set<Relayed>>;
+  /** Those of them that have failed, and whose answers have yet to run. */
+  readonly answered: Set<Relayed>;
+  readonly lanes: Map<PartitionId, Lane>;
+  /** Received, and still in the journal. */
+  readonly delivered: Delivered[];
+  isForgetting: boolean;
+  readonly waits: Waits<true, WantedMessages>;
+}
+
+/** The messages that a key had sent when this entry was applied. */
+export interface WantedMessages {
+  readonly key: string;
+  readonly index: LogIndex;
+  /** The last of their positions, once the journal is read so far. */
+  position?: number;
+}
+
+/** The messages for one receiving partition. One batch is under way at a time. */
+export interface Lane {
+  readonly partitionId: PartitionId;
+  readonly space: number;
+  readonly range: SpanRange;
+  readonly lastVersion: number;
+  /** The receiver is known to have reached this version. */
+  version: number;
+  /** A message that needs a later one, until the receiver is asked. */
+  early: Relayed | undefined;
+  /** Ascending by position. */
+  readonly queue: Set<Relayed>;
+  /** For each of the sender's hashes that waits, the position of its first waiting message. */
+  readonly held: Map<number, number>;
+  isBusy: boolean;
+  /** Nothing is sent until `retryTick`, when the held messages are tried again too. */
+  isPaused: boolean;
+  retryTick: number | undefined;
+  /** The attempts since the last one that left nothing behind. */
+  failureCount: number;
+}

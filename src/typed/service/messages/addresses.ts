@@ -1,0 +1,50 @@
+// Lets a command of `service.commands` stand for its service and its name, so that the compiler can
+// check a message or a timer. Both come from definitions alone, and so are equal on every replica,
+// whatever the options of its node.
+
+import { isName } from '../../../base/option-table.ts';
+import type { Operation } from '../../commands/operations.ts';
+import type { AnyDefinition } from '../../definition.ts';
+import { isKey, keyLengthMax } from '../formats.ts';
+
+interface Place {
+  readonly service: string | undefined;
+  readonly command: string;
+}
+
+/** All copies of the package share the key. */
+const placeKey = Symbol.for('kommander.command');
+
+/** One function may serve several commands, so each place goes on a function of its own. */
+export function placedCommands({ name: service, commands = {} }: AnyDefinition): object {
+  const placed = Object.entries(commands).map(([command, run]) => {
+    const place: Place = { service, command };
+    return [command, Object.assign(run.bind(undefined), run, { [placeKey]: place })] as const;
+  });
+  return Object.fromEntries(placed);
+}
+
+/** Undefined for anything but a command of `service.commands`. */
+export function placeOf(command: unknown): Place | undefined {
+  return typeof command === 'function' ? (Reflect.get(command, placeKey) as Place) : undefined;
+}
+
+/** @throws TypeError, and what the command's function `key` throws */
+export function addressOf(
+  target: unknown,
+  input: unknown,
+): { readonly service: string; readonly command: string; readonly key: string } {
+  const place = placeOf(target);
+  const { service, command } = place ?? (Object(target) as Partial<Place>);
+  if (place !== undefined && service === undefined)
+    throw new TypeError(`send: the service that has "${command}" needs the option name`);
+  if (service === undefined || !isName(service) || !isKey(command))
+    throw new TypeError('send: there is no such command; give one like wallet.commands.receive');
+  const keyOf = place && (target as Operation).options?.key;
+  const { key = '' } = target as { readonly key?: unknown };
+  const own = keyOf === undefined ? key : keyOf(input);
+  if (isKey(own)) return { service, command, key: own };
+  throw new TypeError(
+    `send: the key of "${command}" must be a text of at most ${keyLengthMax} characters, and come from the input as it is sent`,
+  );
+}

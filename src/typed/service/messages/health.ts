@@ -1,0 +1,58 @@
+// What a replica reports of its unsent and its failed messages, for findings and metrics.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText } from '../../../base/wording.ts';
+import type { Health, MachineFinding } from '../../health.ts';
+import type { Version } from '../versions.ts';
+import { failedName, type Message } from './formats.ts';
+import { type Source, serviceNamed } from './outbox.ts';
+import { isFull } from './sending.ts';
+
+/** Adds to what the machine itself reports. Without messages it adds nothing. */
+export function withMessages(
+  health: Health | undefined,
+  source: Source,
+  { version, nowMs }: { readonly version: Version; readonly nowMs: number },
+): Health | undefined {
+  const { store, versions } = source;
+  if (store.header.messages === undefined) return health;
+  const { messageCount, failedCounts } = store.journal.tally;
+  const failedCount = failedCounts.get(failedName) ?? 0;
+  if (messageCount + failedCount === 0) return health;
+  const { name } = versions.newest.definition;
+  const [oldest] = store.journal.after(0, 'message');
+  const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
+  const findings: MachineFinding[] = [...(health?.findings ?? [])];
+  const isBlocking = isFull(store, version);
+  if (oldest !== undefined && (isBlocking || delayMs >= thresholds.messageDelayMs)) {
+    const { command } = JSON.parse(oldest.data) as Message;
+    const isKnown = serviceNamed(source, oldest.name) !== undefined;
+    findings.push({
+      cause: 'messages-waiting',
+      severity: isBlocking ? 'critical' : 'warning',
+      summary: `messages of ${name} do not arrive${isBlocking ? ', so the commands that send them are refused' : ''}`,
+      evidence: [
+        `${messageCount} unsent; the oldest, ${command} of ${oldest.name || name}, has waited for ${durationText(delayMs)}`,
+      ],
+      nextStep: isKnown
+        ? "See the findings of the receiver, and the event messages-delayed in the log of this partition's leader. Nothing is lost."
+        : `Add the service with the name ${oldest.name} to the option machines of every node that has ${name}. Nothing is lost.`,
+    });
+  }
+  if (failedCount > 0)
+    findings.push({
+      cause: 'messages-failed',
+      severity: 'warning',
+      summary: `${name} has messages that have failed without an answer`,
+      evidence: [`${failedCount} kept`],
+      nextStep:
+        'Read them with `node.failedMessages`, and then call `node.retryFailedMessage` or `node.removeFailedMessage` for each.',
+    });
+  const gauges: Health['gauges'] = [
+    ...(health?.gauges ?? []),
+    ['messages', messageCount, 'unsent'],
+    ['messages', failedCount, 'failed'],
+    ['message.delay', delayMs / 1_000],
+  ];
+  return { findings, gauges };
+}

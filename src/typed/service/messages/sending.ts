@@ -1,0 +1,46 @@
+// Records the messages that a partition sends, and bounds them. They are records of the journal
+// that no bound drops, so they move with their sender's key, and their positions only grow.
+
+import { Failure } from '../../commands/outcome.ts';
+import type { Scene } from '../deliveries.ts';
+import { addRecord, boundsOf } from '../journal.ts';
+import type { ServiceStore } from '../store.ts';
+import type { Version } from '../versions.ts';
+import type { Message } from './formats.ts';
+import { noMessageMarks } from './receipts.ts';
+
+export interface Sent {
+  /** The name of the receiver. */
+  readonly service: string;
+  readonly message: Omit<Message, 'timestamp'>;
+}
+
+export function addMessage(scene: Scene, key: string, { service, message }: Sent): void {
+  const data = JSON.stringify({ ...message, timestamp: scene.entry.timestamp });
+  addRecord(scene.store, scene, { key, kind: 'message', name: service, data });
+}
+
+export function noteSender({ header }: ServiceStore, command: string): void {
+  header.messages ??= noMessageMarks();
+  const { senders } = header.messages;
+  if (!senders.includes(command)) header.messages.senders = [...senders, command].sort();
+}
+
+/**
+ * Whether a command must not run, because it may add to too many messages. A command in memory
+ * cannot be undone, so it is judged by whether it has ever sent one.
+ */
+export function lacksRoom(store: ServiceStore, version: Version, command: string): boolean {
+  return store.header.messages?.senders.includes(command) === true && isFull(store, version);
+}
+
+export function isFull({ journal }: ServiceStore, version: Version): boolean {
+  return journal.tally.bytes.message >= boundsOf(version).bytesMax;
+}
+
+/** The outcome of a command that `lacksRoom`. */
+export function tooManyUnsent(): Failure {
+  const reason = 'the unsent messages of the partition have reached journal.bytesMax';
+  const message = `${reason}; nothing was changed. Try again when they have arrived; the finding messages-waiting names their receiver`;
+  return new Failure({ code: 'STATE_FULL', message, details: { reason } });
+}

@@ -1,0 +1,230 @@
+// Messages between keys and services, as a user of a cluster sees them.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as v from 'valibot';
+import { command, defineMachine, type KommanderNode, query } from '../../src/index.ts';
+import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
+import { testCluster } from '../../src/testing/index.ts';
+import { audit, bankIn } from '../support/bank.ts';
+
+const exact = { surplus: 0, faults: [] };
+
+async function causesAt(node: KommanderNode): Promise<string[]> {
+  const { findings } = await node.explain();
+  return findings.map(({ cause }) => cause).filter((cause) => cause.startsWith('messages'));
+}
+
+function gaugeAt(node: KommanderNode, name: string): number[] {
+  const { points = [] } = node.metrics().find((each) => each.name === `kommander.${name}`) ?? {};
+  return points.map((point) => (point as { readonly value: number }).value);
+}
+
+for (const kind of ['memory', 'sqlite'] as const)
+  test(`in ${kind}, transfers arrive once and in order through splits, merges and a crash (slow)`, async () => {
+    const bank = bankIn(kind);
+    await using cluster = await testCluster({ machines: { bank } });
+    const node = cluster.node('a');
+    const round = (): Promise<unknown> =>
+      Promise.all(
+        Array.from({ length: 42 }, (_, at) =>
+          node.service(bank).transfer({ from: `k${at % 6}`, to: `k${at % 5}`, amount: at + 1 }),
+        ),
+      );
+    await Promise.all([round(), node.splitPartition(bank)]);
+    await Promise.all([round(), node.splitPartition(bank)]);
+    await node.transferLeadership(node.partitionOf('k0', bank), 'b');
+    await Promise.all([round(), cluster.crash('b')]);
+    await cluster.start('b');
+    await Promise.all([round(), node.mergePartitions(bank)]);
+    await cluster.settle();
+    const accounts = await node.service(bank).all();
+    assert.deepEqual(audit(accounts), exact);
+    assert.equal(
+      accounts.reduce((sum, { refundCount }) => sum + refundCount, 0),
+      4 * 6,
+    );
+    await cluster.advance(60_000);
+    assert.deepEqual(await causesAt(node), []);
+    assert.deepEqual(gaugeAt(node, 'messages'), []);
+    for (const partitionId of node.partitionIds().slice(1))
+      assert.equal((await node.verify(partitionId)).outcome, 'equal');
+  });
+
+const Note = v.object({
+  to: v.pipe(v.string(), v.toLowerCase()),
+  text: v.optional(v.string(), '-'),
+});
+type Note = v.InferInput<typeof Note>;
+
+let isBroken = true;
+const first = defineMachine({
+  name: 'board',
+  initial: () => new Map<string, string[]>(),
+  keyed: true,
+  commands: {
+    pin: command({ input: Note, key: ({ to }) => to }, (state, { to, text }, { caller }) => {
+      if (text === 'bug' && isBroken) throw new TypeError('a bug');
+      state.set(to, [...(state.get(to) ?? []), caller ? `${text} by ${caller}` : text]);
+    }),
+  },
+  queries: { notes: query({ key: (to: string) => to }, (state, to) => state.get(to) ?? []) },
+});
+const second = defineMachine({
+  ...first.definition,
+  initial: () => new Map<string, string[]>(),
+  version: 2,
+  previous: first,
+  commands: { nail: first.commands.pin },
+  queries: first.queries,
+});
+
+interface Order {
+  readonly from: string;
+  readonly note: Note;
+  readonly how?: 'answered' | 'nailed' | 'misspelt' | 'job' | 'late';
+}
+
+const author = defineMachine({
+  name: 'author',
+  initial: () => ({ refusals: [] as string[] }),
+  journal: { keptBytes: 0, bytesMax: 2_048 },
+  commands: {
+    write: command({ key: ({ from }: Order) => from }, (_state, order, context) => {
+      const { note, how } = order;
+      const onRefusal = author.commands.regret;
+      if (how === 'answered') context.send(first.commands.pin, note, { onRefusal });
+      else if (how === 'nailed') context.send(second.commands.nail, note);
+      else if (how === 'misspelt') context.send(Reflect.get(first.commands, 'pinn'), note);
+      else if (how === 'job')
+        context.send(recipeMachine.commands.push, { queue: 'q', value: note });
+      else if (how === 'late')
+        context.setTimer('late', { afterMs: 3_600_000 }, author.commands.write, { from: '', note });
+      else context.send(first.commands.pin, note);
+    }),
+    regret: (state, _note: Note, { refusal }) => {
+      state.refusals.push(refusal?.code ?? '');
+    },
+  },
+  queries: { refusals: (state) => state.refusals },
+});
+
+test('a message passes the schema of another service, and one that fails is answered or kept', async () => {
+  await using cluster = await testCluster({ nodes: 1, machines: { author, board: first } });
+  const node = cluster.node();
+  const [{ write, refusals }, { notes }] = [node.service(author), node.service(first)];
+  await write({ from: 'a', note: { to: 'x' } }, { caller: 'ann' });
+  await write({ from: 'a', note: { to: 'X' }, how: 'answered' });
+  await write({ from: 'a', note: { to: 'x', text: 1 as never }, how: 'answered' });
+  await write({ from: 'a', note: { to: 'x', text: 'bug' }, how: 'answered' });
+  await cluster.settle();
+  await write({ from: 'a', note: { to: 'x', text: 'bug' } });
+  await write({ from: 'b', note: { to: 'X' } });
+  await write({ from: 'a', note: { to: 'x', text: 'late' }, how: 'late' });
+  await assert.rejects(write({ from: 'a', note: { to: 'x' }, how: 'misspelt' }), /no such command/);
+  await cluster.advance(3_600_100);
+  assert.deepEqual(await notes('x'), ['- by ann', 'late']);
+  assert.deepEqual(await refusals(), ['INVALID_ARGUMENT', 'INVALID_ARGUMENT', 'COMMAND_FAILED']);
+  assert.deepEqual(await causesAt(node), ['messages-failed']);
+  const [bug, invalid] = await node.failedMessages(first);
+  const { id = '', failedAtMs: _, ...facts } = bug ?? {};
+  assert.deepEqual(facts, {
+    from: { service: 'author', key: 'a' },
+    key: 'x',
+    command: 'pin',
+    input: { to: 'x', text: 'bug' },
+    refusal: { code: 'COMMAND_FAILED', details: undefined },
+  });
+  assert.match(String(invalid?.refusal.details), /another key after its schema/);
+  isBroken = false;
+  assert.equal(await node.retryFailedMessage(first, id), true);
+  assert.equal(await node.retryFailedMessage(first, id), false);
+  assert.equal(await node.removeFailedMessage(first, invalid?.id ?? ''), true);
+  await cluster.settle();
+  assert.deepEqual(await notes('x'), ['- by ann', 'late', 'bug']);
+  assert.deepEqual(await node.failedMessages(first), []);
+});
+
+test('messages wait for their service and its version, and refuse only the commands that add to them', async () => {
+  await using cluster = await testCluster({ nodes: 1, machines: { author } });
+  const { write, regret } = cluster.node().service(author);
+  await write({ from: 'a', note: { to: 'x', text: 'nailed' }, how: 'nailed' });
+  let count = 0;
+  await assert.rejects(
+    async () => {
+      for (; count < 100; count++) await write({ from: 'b', note: { to: 'y', text: `${count}` } });
+    },
+    { code: 'STATE_FULL' },
+  );
+  await regret({ to: 'x' });
+  await cluster.advance(86_400_000);
+  assert.deepEqual(await causesAt(cluster.node()), ['messages-waiting']);
+  assert.deepEqual(gaugeAt(cluster.node(), 'messages'), [count + 1, 0]);
+  assert.ok((gaugeAt(cluster.node(), 'message.delay')[0] ?? 0) > 86_000);
+
+  const machines = { author, board: second };
+  let node = await cluster.restart('a', { machines, holdVersions: { board: 1 } });
+  await cluster.advance(1_000);
+  await node.service(author).write({ from: 'a', note: { to: 'x' }, how: 'answered' });
+  await cluster.advance(1_000);
+  const texts = Array.from({ length: count }, (_, at) => `${at}`);
+  assert.deepEqual(await node.service(second).notes('y'), texts);
+  assert.deepEqual(await node.service(second).notes('x'), []);
+
+  node = await cluster.restart('a', { machines, holdVersions: undefined });
+  await cluster.advance(2_000);
+  assert.deepEqual(await node.service(second).notes('x'), ['nailed']);
+  assert.deepEqual(await node.service(author).refusals(), ['', 'MACHINE_VERSION']);
+  assert.deepEqual(await causesAt(node), []);
+});
+
+test('a command sends a job to a queue', async () => {
+  await using cluster = await testCluster({
+    nodes: 1,
+    machines: { author, recipes: recipeMachine },
+  });
+  await using recipes = openRecipes(cluster.node());
+  await cluster
+    .node()
+    .service(author)
+    .write({ from: 'a', note: { to: 'x' }, how: 'job' });
+  await cluster.advance(1_000);
+  assert.deepEqual((await recipes.queue('q').take()).value, { to: 'x' });
+});
+
+test('the compiler checks the command and the input of a message and of a timer', () => {
+  const checked = defineMachine({
+    name: 'checked',
+    initial: () => ({}),
+    commands: {
+      count: (_state, _count: number) => {},
+      none: () => {},
+      all: (_state, _input: undefined, context) => {
+        const later = { afterMs: 1 };
+        context.send(checked.commands.none);
+        context.send(checked.commands.count, 1, { onRefusal: checked.commands.count });
+        context.send({ service: 'board', command: 'pin', key: 'x' }, { to: 'x' });
+        context.setTimer('', later, checked.commands.none);
+        context.setTimer('', later, 'count', 'unchecked');
+        // @ts-expect-error
+        context.send(checked.commands.cuont, 1);
+        // @ts-expect-error
+        context.send(checked.commands.count);
+        // @ts-expect-error
+        context.send(checked.commands.count, '1');
+        // @ts-expect-error
+        context.send('count', 1);
+        // @ts-expect-error
+        context.send(first.commands.pin, { to: 'x', txet: '' });
+        // @ts-expect-error
+        context.send(first.commands.pin, { to: 'x' }, { onRefusal: checked.commands.count });
+        // @ts-expect-error
+        context.send(recipeMachine.commands.push, { value: 1 });
+        // @ts-expect-error
+        context.setTimer('', later, checked.commands.count, '1');
+      },
+    },
+  });
+  assert.equal(checked.definition.name, 'checked');
+  assert.throws(() => defineMachine({ ...second.definition, name: 'other' } as never), /"board"/);
+});
