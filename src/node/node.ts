@@ -12,6 +12,7 @@ import { systemClock } from '../time/system-clock.ts';
 import type { Owner } from './api/index.ts';
 import {
   awaitEntry,
+  awaitMessages,
   backUp,
   diagnosisMethods,
   directOf,
@@ -96,6 +97,7 @@ import {
   checkedOptions,
   checkOpen,
   limitsOf,
+  nameOfMachine,
   waited,
   warnOfCheckpointOptions,
   writeProbe,
@@ -290,6 +292,8 @@ export function nodeOf(layers: Layers): KommanderNode {
     metering: layers,
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
+    awaitMessages: (machine, command, options) =>
+      awaitMessages(layers.api, { ...command, machine: nameOfMachine(layers.settings, machine) }, options),
     keysOf: keysByMachine({
       settings: layers.settings,
       map: () => layers.cluster.map,

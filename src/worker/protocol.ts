@@ -4,6 +4,7 @@
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
+import type { SendingCommand } from '../node/api/messages/waiting.ts';
 import type { EarlyCall } from '../node/replica/service-steps/awaiting.ts';
 import type {
   CommitResult,
@@ -106,6 +107,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
   _readLog: Wal['read'];
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;
+  awaitMessages(command: SendingCommand, options: WaitOptions): Promise<void>;
   backup(sink: Sink<Uint8Array>, options: { readonly signal: AbortSignal }): Promise<void>;
 }
 

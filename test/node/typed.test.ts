@@ -180,6 +180,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     timing: undefined as never,
     awaitEntry: async () => {},
     awaitSwitch: async () => {},
+    awaitMessages: async () => {},
     keysOf: () => assert.fail(),
     metering: undefined as never,
     onClose: new Set<() => void>(),

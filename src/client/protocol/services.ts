@@ -19,6 +19,7 @@ export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' |
   readonly service: string;
   readonly name: string;
   readonly input: string;
+  readonly waitForMessages?: boolean | undefined;
 }
 
 /** Commands that take effect as one list, in one version of one range. */

@@ -26,6 +26,8 @@ export interface CommandOptions extends Limits {
   readonly idempotencyKey?: string | undefined;
   /** Lets one key serve many commands in turn, each with a higher number. Default: 0. */
   readonly sequence?: number | undefined;
+  /** Resolves only when the messages of the command have run, and their `onRefusal` too. */
+  readonly waitForMessages?: boolean | undefined;
 }
 
 export interface QueryOptions extends Limits {

@@ -55,7 +55,7 @@ export async function callAlone(
     }
   }
   return await inSession(writer, (idempotencyKey, sequence) =>
-    send(remote, call, { idempotencyKey, sequence }, limits),
+    send(remote, call, { ...terms, idempotencyKey, sequence }, limits),
   );
 }
 

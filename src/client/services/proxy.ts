@@ -2,7 +2,7 @@
 // of a service. The node tells whether a name is a command, a query or neither.
 
 import { invalidArgument, invalidOption, isKommanderError } from '../../base/errors.ts';
-import type { OptionTable } from '../../base/option-table.ts';
+import { aFlag, type OptionTable } from '../../base/option-table.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { Client } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
@@ -22,6 +22,7 @@ const optionRules: OptionTable<Options> = {
   ...getRules,
   ...transactionRules,
   sequence: { min: 0, max: Number.MAX_SAFE_INTEGER },
+  waitForMessages: aFlag,
 };
 
 /** The services of a client, and the methods of each, that are kept. Names may come from users. */
@@ -74,16 +75,17 @@ async function call(
 ): Promise<unknown> {
   if (options !== undefined) checkOptions(options, optionRules);
   const { idempotencyKey, sequence, consistency, maxStalenessMs } = options ?? {};
+  const waitForMessages = options?.waitForMessages || undefined;
   if (sequence !== undefined && idempotencyKey === undefined)
     throw invalidOption('sequence', 'needs idempotencyKey');
   const packed = { name, input: packInput(given), hash: remote.routes.hashOf(name, given) };
   const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
-    (idempotencyKey ?? consistency ?? maxStalenessMs) === undefined
+    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined
       ? callInGroup(remote, packed, limits)
       : callAlone(
           remote,
           packed,
-          { idempotencyKey, sequence, consistency, maxStalenessMs },
+          { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages },
           limits,
         ),
   );

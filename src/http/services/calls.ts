@@ -1,7 +1,7 @@
 // The calls of services as `kommander/client` sends them: in a batch, or alone.
 
 import { invalidArgument } from '../../base/errors.ts';
-import { type Rule, timerMsMax } from '../../base/option-table.ts';
+import { aFlag, type Rule, timerMsMax } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { harmless } from '../../base/shown-json.ts';
 import { batchLimits, consistencies } from '../../client/protocol/batch.ts';
@@ -29,6 +29,7 @@ const callRules = new Map(
     ...onceRules,
     name: { expected: 'text', accepts: (name) => typeof name === 'string' },
     input: { expected: 'text', accepts: (input) => typeof input === 'string' },
+    waitForMessages: aFlag,
     consistency: { choices: consistencies },
     maxStalenessMs: { min: 0, max: timerMsMax },
   }),
@@ -101,7 +102,7 @@ async function runOperation(
     throw invalidArgument('options', `${name} is a command, and only a query has a consistency`);
   if (operation.idempotencyKey === undefined)
     throw invalidArgument('idempotencyKey', `${name} is a command, and needs "idempotencyKey"`);
-  const commit = await runCommand(admitted, onceOptions(operation, state.sessionMs));
+  const commit = await runCommand(admitted, onceOptions(operation, state.sessionMs), operation.waitForMessages);
   const hint = service.leaders.hintOf(commit.partitionId);
   return { result: verdictOf(commit.result, commit, packValue), isQuery, keyPath, hint };
 }

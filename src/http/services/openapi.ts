@@ -44,6 +44,12 @@ const commandParameters = [
     description: 'A repetition with the same key has no effect, and gets the first answer.',
     schema: { type: 'string', minLength: 1, maxLength: 255 },
   },
+  {
+    name: 'wait-for-messages',
+    in: 'query',
+    description: 'Answers only when the messages that the command has sent have run.',
+    schema: { type: 'boolean' },
+  },
 ];
 
 const queryParameters = [

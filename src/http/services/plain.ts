@@ -25,9 +25,12 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
     const options = parseConsistency(parseQuery(query, consistencyNames), 'linearizable');
     return { status: 200, body: `${answerText(await runQuery(admitted, options), plainJson)}\n` };
   }
-  const age = parseQuery(query, ['idempotency-age-ms'])['idempotency-age-ms'];
-  const once = parseIdempotency(headers, age, state.sessionMs);
-  const commit = await runCommand(admitted, once);
+  const parameters = parseQuery(query, ['idempotency-age-ms', 'wait-for-messages']);
+  const once = parseIdempotency(headers, parameters['idempotency-age-ms'], state.sessionMs);
+  const { 'wait-for-messages': wait = 'false' } = parameters;
+  if (wait !== 'true' && wait !== 'false')
+    throw invalidArgument('wait-for-messages', 'wait-for-messages must be true or false');
+  const commit = await runCommand(admitted, once, wait === 'true');
   const isReplayed = commit.repeated === true && once.idempotencyKey !== undefined;
   const replayed = isReplayed ? { 'idempotent-replayed': 'true' } : {};
   const verdict = verdictOf(commit.result, commit, plainJson);

@@ -27,6 +27,8 @@ export interface Plan
   readonly newClusterId: string;
   readonly members: RestoreOptions['members'];
   readonly attempt?: number | undefined;
+  /** Absent without any. */
+  readonly unsettledMessages?: Recovery['unsettledMessages'];
   /** The logs of the partitions, and of the sources that their merges read. */
   readonly logs: readonly PlannedLog[];
 }
@@ -36,7 +38,7 @@ export function planOf(
   { members, attempt }: Pick<Plan, 'members' | 'attempt'>,
   logs: readonly PlannedLog[],
 ): Plan {
-  const { oldClusterId, survivors, missing, partitions, warnings } = recovery;
+  const { oldClusterId, survivors, missing, partitions, warnings, unsettledMessages } = recovery;
   const newClusterId = recovery.clusterId(hashOf(logs));
   const content = {
     format,
@@ -48,6 +50,7 @@ export function planOf(
     missing,
     partitions,
     warnings,
+    ...(unsettledMessages.length > 0 && { unsettledMessages }),
     logs,
   } as const;
   return { id: hashOf(content).slice(0, idLength), ...content };

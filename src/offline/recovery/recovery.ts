@@ -23,6 +23,7 @@ import { drawNonce } from '../../time/seed.ts';
 import { choose } from './choice.ts';
 import { gapTableOf, logItems, writeSnapshots } from './contents.ts';
 import { layOut } from './layout.ts';
+import { type UnsettledMessage, unsettledMessages } from './messages.ts';
 import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
 
@@ -38,6 +39,7 @@ export interface Recovery {
   /** Ascending, with partition 0. */
   readonly partitions: readonly Prospect[];
   readonly warnings: readonly Warning[];
+  readonly unsettledMessages: readonly UnsettledMessage[];
   /** The logs that every new member gets. */
   logs(): AsyncIterable<StoreItem>;
   writeSnapshots(target: SnapshotStore): Promise<void>;
@@ -91,6 +93,8 @@ export async function prepareRecovery(
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
   };
   const first = must(roster.members[0], 'a cluster has a member');
+  const partitions = choice.partitions.map((each) => prospectOf(survivors, choice.history, each));
+  const unsettled = await unsettledMessages(contents, partitions);
   return {
     oldClusterId,
     survivors: survivors.map(({ nodeId, store: { path }, incarnation }) => ({
@@ -101,8 +105,9 @@ export async function prepareRecovery(
     missing: informed.roster.members
       .map(({ nodeId }) => nodeId)
       .filter((nodeId) => !survivors.some((each) => each.nodeId === nodeId)),
-    partitions: choice.partitions.map((chosen) => prospectOf(survivors, choice.history, chosen)),
-    warnings: warningsOf(survivors, choice),
+    partitions,
+    warnings: [...warningsOf(survivors, choice), ...unsettled.warnings],
+    unsettledMessages: unsettled.messages,
     logs: () => logItems(contents),
     writeSnapshots: (target) => writeSnapshots(contents, target),
     clusterId: (contentHash) => clusterIdOf(genesisOf({ nodeId: first.nodeId, contentHash })),

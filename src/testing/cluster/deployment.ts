@@ -57,7 +57,7 @@ export function checkDeployment(check: BackupCheck): Promise<ReplayReport>;
  * the replicas.
  *
  * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a
- *   command has a bug, `load` fails, or the switch is blocked
+ *   command has a bug, a message fails without an answer, `load` fails, or the switch is blocked
  */
 export function checkDeployment<From extends Defined, To extends Defined>(
   check: DeploymentCheck<From, To>,
@@ -165,7 +165,8 @@ function checkRunning({ nodes }: TestCluster): void {
   for (const node of nodes) {
     const { stopped } = node.status().partitions.find((each) => each.machine && each.stopped) ?? {};
     if (stopped !== undefined) throw new Error(`on node ${node.nodeId}, ${stopped}`);
-    const bug = node.report().findings.find(({ cause }) => cause === 'apply-bug');
+    const causes: readonly string[] = ['apply-bug', 'messages-failed'];
+    const bug = node.report().findings.find(({ cause }) => causes.includes(cause));
     if (bug !== undefined) throw new Error([bug.summary, ...bug.evidence].join('; '));
   }
 }

@@ -33,6 +33,8 @@ import {
   encodeCall,
   inputAt,
 } from '../../typed/service/formats.ts';
+import { decodeMessageStep, encodeMessageStep, messagesType } from '../../typed/service/messages/formats.ts';
+import { parsedFor } from '../../typed/service/messages/outbox.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
 import {
   type Applied,
@@ -72,7 +74,7 @@ export interface ReplayDifference {
   /** Its name, or `apply`. */
   readonly command: string;
   readonly key: string;
-  /** The input of a call, or else the id of the timer that has fired. */
+  /** The input of a call, or else the id of a timer, or the position and sender of a message. */
   readonly input?: unknown;
   readonly timer?: string;
   /** Undefined where a timer has not fired. */
@@ -267,6 +269,12 @@ async function translated(
   { from, to }: Replay,
   entry: CommittedEntry,
 ): Promise<CommittedEntry | Applied> {
+  const relayed = entry.type === messagesType ? decodeMessageStep(entry.data) : undefined;
+  if (relayed?.kind === 'batch') {
+    const messages = await Promise.all(relayed.messages.map((each) => parsedFor(to, each)));
+    const lastVersion = to.newest.number;
+    return { ...entry, data: encodeMessageStep({ ...relayed, messages, lastVersion }) };
+  }
   const call = callIn(entry);
   if (call === undefined) return entry;
   if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
@@ -306,7 +314,7 @@ function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applie
     const [from, to] = [before, after].map(({ firings }) => firings.get(id)?.outcome);
     note({ from, to }, () => ({ command, key, timer }));
   }
-  if (entry.type === serviceStepType || isConsumerStep(entry)) return;
+  if ([serviceStepType, messagesType].includes(entry.type) || isConsumerStep(entry)) return;
   const call = callIn(entry);
   if (call !== undefined && !isMeant(call, replay.from)) return;
   note({ from: before.outcome, to: after.outcome }, () =>

@@ -2,6 +2,7 @@
 // translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
 import { awaitEntry } from '../../node/api/feed/feed.ts';
+import { awaitMessages } from '../../node/api/messages/waiting.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Layers } from '../../node/layers.ts';
@@ -98,6 +99,7 @@ function methodsOf(parts: Parts): Methods {
     _readLog: (range) => layers.replicas.wal.read(range),
     awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
+    awaitMessages: (command, options) => awaitMessages(layers.api, command, options),
     backup: (sink, options) => sendAll(channel, sink, node.backup(options)),
     async splitPartition(id, options) {
       await standIns.prepareSplit(id);

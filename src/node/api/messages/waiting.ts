@@ -61,9 +61,12 @@ export async function awaitMessages(
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     const cause = isKommanderError(error.cause) ? error.cause : error;
+    const { code, details } = isFinal(cause)
+      ? cause
+      : ({ code: 'WAIT_TIMEOUT', details: { timeoutMs: options.timeoutMs } } as const);
     throw new FreeKommanderError(
       'the command has taken effect, but the wait for its messages has ended; they will still run. Repeat it only with the same idempotencyKey',
-      { code: isFinal(cause) ? cause.code : 'WAIT_TIMEOUT', cause, mayHaveCommitted: true },
+      { code, details, cause, mayHaveCommitted: true },
     );
   }
 }

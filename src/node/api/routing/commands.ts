@@ -6,11 +6,12 @@ import { invalidArgument, isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
+import { Failure } from '../../../typed/commands/outcome.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
-import type { CallOptions, HandleOptions, WriteOptions } from '../../shared/index.ts';
-import { checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
+import type { CallOptions, HandleOptions, RoutedCommit, WaitOptions, WriteOptions } from '../../shared/index.ts';
+import { badArgument, checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
 import type { Ending } from '../state/sessions.ts';
 import { CallTime } from './call-time.ts';
 import { type Draw, drawnForRepetition, isGivenKey } from './drawn-keys.ts';
@@ -118,6 +119,7 @@ export function writeParsed(
   input: unknown,
   options: CallOptions,
 ): Promise<unknown> {
+  if (options.waitForMessages !== undefined) return writeAndWait(method, given, input, options);
   return writeKeyed(method, { given, input, key: valid(keyOf, method.operation, input) }, options);
 }
 
@@ -136,6 +138,31 @@ function writeKeyed(
   return typeof idempotencyKey !== 'string' || isGivenKey(method.operation, given, key)
     ? writeRouted(method, pending)
     : writeDrawn(method, pending, idempotencyKey);
+}
+
+/** @throws INVALID_ARGUMENT */
+function writeAndWait(...[method, given, input, all]: Parameters<typeof writeParsed>): Promise<unknown> {
+  const { waitForMessages: isWanted = all.waitForMessages, ...options } = withRetry(all);
+  if (isWanted === false) return writeParsed(method, given, input, options);
+  if (isWanted !== true) throw badArgument('waitForMessages', isWanted);
+  const { owner, machine } = method.access;
+  const time = new CallTime(owner.timing, options);
+  let key = valid(keyOf, method.operation, input);
+  const waiting: Method = {
+    ...method,
+    checkDraw(draw) {
+      key = draw.key;
+      return method.checkDraw?.(draw);
+    },
+    async finish(commit) {
+      const { partitionId, index, result } = commit as RoutedCommit;
+      const limits = { timeoutMs: Math.max(1, Math.ceil(time.restMs)), signal: options.signal };
+      if (!(result instanceof Failure))
+        await owner.awaitMessages(machine, { key, partitionId, index }, limits as WaitOptions);
+      return method.finish(commit);
+    },
+  };
+  return writeParsed(waiting, given, input, options);
 }
 
 /** Writes a command whose key may be another one when the call is repeated. */

@@ -29,6 +29,7 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
+import type { SendingCommand } from '../messages/waiting.ts';
 import type { Timing } from './call-time.ts';
 import type { Direct } from './direct.ts';
 import type { MachineKeys } from './machine-keys.ts';
@@ -60,6 +61,8 @@ export interface Owner {
   readonly keysOf: (machine: object) => MachineKeys;
   /** Resolves once the partition has left the version. @throws MACHINE_VERSION */
   readonly awaitSwitch: (call: EarlyCall, options: WaitOptions) => Promise<void>;
+  /** Resolves once the messages that the command's key has sent have run. @throws WAIT_TIMEOUT */
+  readonly awaitMessages: (machine: object, command: Omit<SendingCommand, 'machine'>, options: WaitOptions) => Promise<void>;
 }
 
 /** The untyped calls for a partition or a key. */

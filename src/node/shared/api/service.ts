@@ -12,6 +12,11 @@ export type CallOptions = Pick<
 > & {
   /** What the command gets as `context.caller`: 1 to 255 characters. */
   readonly caller?: string | undefined;
+  /**
+   * Resolves only when the messages that the command's key has sent so far have run, and so has the
+   * `onRefusal` of those that failed. After WAIT_TIMEOUT, the command has taken effect.
+   */
+  readonly waitForMessages?: boolean | undefined;
 };
 
 export interface CommandMethod<Command> {

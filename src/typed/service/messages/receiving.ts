@@ -88,7 +88,7 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
       answer(arrival, batch, { ...message, onRefusal }, fault);
       report.answered.push(at);
     }
-    isLogged ||= tryLog(arrival, message, fault);
+    if (!isLogged) isLogged = tryLog(arrival, message, fault);
   }
   const { fromHash, endHash } = range;
   marks.receipts = raised(marks.receipts, { space, fromHash, endHash, positions });
