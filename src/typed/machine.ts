@@ -108,6 +108,9 @@ export function defineMachine(definition: object): object {
   return machine;
 }
 
+/** The codec of results by default. It gives a plain object and its copy the same bytes. */
+const dataOutcomes = { ...outcomeCodec(dataCodec), isByValue: true };
+
 const encodeSharedKey = Symbol.for('kommander.encodeShared');
 
 /** As `machine.encode`, for an entry that is written at once: its bytes may share their buffer. */
@@ -175,7 +178,7 @@ function stateMachineOf(
       return store.state;
     },
     apply: (entries) => instance.watch?.batch(entries, () => apply(entries)) ?? apply(entries),
-    resultCodec: outcomeCodec(resultCodec ?? dataCodec),
+    resultCodec: resultCodec === undefined ? dataOutcomes : outcomeCodec(resultCodec),
     restore(data) {
       instance.outcomes = noOutcomes();
       forgetChanges(instance);

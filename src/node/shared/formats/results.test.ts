@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../../base/codec.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
+import { defineMachine } from '../../../typed/machine.ts';
 import { keptResult, lostResult, packedResult, packResult, unpackResults } from './results.ts';
 
 const place = { partitionId: 1, index: 7 };
@@ -61,4 +62,16 @@ test('a kept object has the JSON that it had when it was returned', () => {
     get: () => assert.fail(),
   });
   assert.equal(keptResult(undefined, throwing), lostResult);
+});
+
+test("a service's small result is packed late, to the bytes that it had when it was returned", () => {
+  const machine = defineMachine({ initial: () => ({}), commands: { run() {} } })(1);
+  const results = [{ balance: 5 }, Object.freeze({ balance: 5 }), { id: 'more than twelve' }];
+  const bytes = results.map((result) => encode(packedResult, packResult(machine, result) ?? ''));
+  const kept = results.map((result) => keptResult(machine, result));
+  Object.assign(results[0] ?? {}, { balance: 6 });
+  assert.deepEqual(
+    kept.map((each) => encode(packedResult, each)),
+    bytes,
+  );
 });

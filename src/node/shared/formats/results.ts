@@ -42,7 +42,8 @@ class ShortBytes {
   readonly text: string;
 
   constructor(bytes: Uint8Array) {
-    this.text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+    // Asking a short array for its buffer would first move its bytes out of the heap.
+    this.text = Reflect.apply(String.fromCharCode, undefined, bytes) as string;
   }
 
   get length(): number {
@@ -89,8 +90,9 @@ export function keptResult(machine: StateMachine | undefined, result: unknown): 
   if (result === skipped) return skippedResult;
   const codec = machine?.resultCodec;
   if (isSmall(result)) return new DeferredResult(codec, result, smallLengthMax);
-  // A codec might tell an object from its copy.
-  const copy = codec === undefined ? smallCopyOf(result) : undefined;
+  // A codec of the application might tell an object from its copy.
+  const isByValue = codec === undefined || ('isByValue' in codec && Object.isExtensible(result));
+  const copy = isByValue ? smallCopyOf(result) : undefined;
   if (copy !== undefined) return new DeferredResult(codec, copy, smallFieldsMax * smallLengthMax);
   return compactResult(packResult(machine, result) ?? lostResult);
 }
