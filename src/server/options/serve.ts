@@ -194,6 +194,11 @@ export const serveOptionTable = {
     help: 'how far back the continuous backup can be restored',
     otherwise: '7d',
   },
+  backupHeldBytesMax: {
+    value: byteCount(1_024, 2 ** 40),
+    help: 'log that this node holds while the store of the backup is away',
+    otherwise: '1 GiB',
+  },
   ...backupAccessTable,
   partitions: {
     value: integer('N', node.partitions.min, node.partitions.max),
@@ -460,9 +465,10 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
       '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
     throw badOptions([{ name: 'partitionsMin', problem }], help);
   }
-  if (options.backupKeep !== undefined && options.backupTo === undefined) {
-    const problem = '--backup-keep has no effect without --backup-to';
-    throw badOptions([{ name: 'backupKeep', problem }], help);
+  for (const name of ['backupKeep', 'backupHeldBytesMax'] as const) {
+    if (options[name] === undefined || options.backupTo !== undefined) continue;
+    const problem = `${flagOf(name)} has no effect without --backup-to`;
+    throw badOptions([{ name, problem }], help);
   }
   // The variables also serve the commands that read a backup.
   for (const name of options.backupTo === undefined ? Object.keys(backupAccessTable) : []) {

@@ -160,9 +160,9 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
 }
 
 function backupOf(options: ServeOptions): NodeOptions['backup'] {
-  const { backupTo: to, backupKeep } = options;
+  const { backupTo: to, backupKeep, backupHeldBytesMax: heldBytesMax } = options;
   if (to === undefined) return undefined;
-  return { to, keep: backupKeep && 1_000 * backupKeep, ...backupAccessOf(options) };
+  return { to, keep: backupKeep && 1_000 * backupKeep, heldBytesMax, ...backupAccessOf(options) };
 }
 
 function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {
