@@ -65,6 +65,24 @@ export function addClusterCommand(parent: Command, text: CommandText): Command {
 
 export const clusterHeading = 'Cluster:';
 
+const apartCommands = new WeakSet<Command>();
+
+/** For a command that asks no node, below one that does: it refuses the options of that one. */
+export function apartFromCluster(command: Command): Command {
+  apartCommands.add(command);
+  return command.hook('preAction', () => {
+    const parent = must(command.parent ?? undefined, 'it is below a command');
+    const given = parent.options.find(
+      (option) => parent.getOptionValueSource(option.attributeName()) === 'cli',
+    );
+    if (given !== undefined) command.error(`error: unknown option '${given.long}'`);
+  });
+}
+
+export function isApartFromCluster(command: Command): boolean {
+  return apartCommands.has(command);
+}
+
 /** `--json`, for the commands that had it before `--output`. It leaves standard error as text. */
 export function jsonOption(): Option {
   return new Option('--json', 'the result as JSON').hideHelp();

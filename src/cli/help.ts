@@ -1,7 +1,7 @@
 // The layout of `--help`, and what follows the message about a wrong command line.
 
 import { type Command, Help, type Option } from 'commander';
-import { clusterHeading, lineageOf, pathOf, treeOf } from './command.ts';
+import { clusterHeading, isApartFromCluster, lineageOf, pathOf, treeOf } from './command.ts';
 
 /** Call it when all commands are added. */
 export function configureHelp(program: Command): void {
@@ -24,7 +24,8 @@ export function shownOptions(command: Command): Option[] {
   const inherited = lineageOf(command)
     .slice(1)
     .flatMap((each) => each.options)
-    .filter((option) => !option.hidden && (isOfCluster(option) || option.long === '--output'));
+    .filter((option) => !option.hidden && (isOfCluster(option) || option.long === '--output'))
+    .filter((option) => !isOfCluster(option) || !isApartFromCluster(command));
   const rankOf = (option: Option): number =>
     isOfCluster(option) ? 2 : Number(option.long === '--help');
   return [...new Help().visibleOptions(command), ...inherited].sort(
