@@ -6,7 +6,7 @@ import { timeOf, understoodText } from './times.ts';
 
 const nowMs = Date.parse('2026-12-27T09:30:00Z');
 const read = (text: string, zone = 'Europe/Berlin'): string =>
-  new Date(timeOf(text, nowMs, zone)).toISOString();
+  new Date(timeOf(text, nowMs, { localZone: zone })).toISOString();
 
 test('a time is read as people type it, in the local zone unless it names one', () => {
   const meanings: Record<string, string[]> = {

@@ -34,9 +34,13 @@ let lastFormat: { readonly zone: string; readonly format: Intl.DateTimeFormat } 
  * @returns milliseconds since 1970
  * @throws INVALID_OPTION of the option `at`
  */
-export function timeOf(text: string, nowMs: number, localZone: string = ownZone()): number {
+export function timeOf(
+  text: string,
+  nowMs: number,
+  { localZone = ownZone(), option = 'at' }: { localZone?: string; option?: string } = {},
+): number {
   const refuse: Refuse = (what) => {
-    throw invalidOption('at', `is ${shownJson(text, lengthMax)}, which ${what}`);
+    throw invalidOption(option, `is ${shownJson(text, lengthMax)}, which ${what}`);
   };
   const given = text.trim();
   if (given === '' || given.length > lengthMax) refuse(`is no time; ${examples}`);

@@ -184,6 +184,49 @@ test('commands from before the deployed version are not compared, and the list h
   await saveBackup(node.backup(), backup);
   const broken = next({ version: 3, previous: deployed, migrate: () => assert.fail('no way') });
   await assert.rejects(checkDeployment({ from: deployed, to: broken, backup }), /no way/);
+  const since = { from: backup, since: '1h-ago' };
+  await assert.rejects(checkDeployment({ from: deployed, to, backup: since }), /single backup/);
   const withKey = { from: backup, key: '0f'.repeat(32) };
   await assert.rejects(checkDeployment({ from: deployed, to, backup: withKey }), /not encrypted/);
+});
+
+test('the replay begins before the last snapshots, and goes on through a split (slow)', async () => {
+  const store = memoryStore();
+  const tally = (step: number) =>
+    defineMachine({
+      ...base,
+      commands: {
+        add: command(forBooking, (sold: Sold, { show }) =>
+          sold.set(show, (sold.get(show) ?? 0) + step).get(show),
+        ),
+      },
+    });
+  const [from, to] = [tally(1), tally(2)];
+  // A snapshot is renewed after a quarter of `keep`.
+  const backup = { to: store, keep: '80s' };
+  await using cluster = await testCluster({ nodes: 1, machines: { from }, backup });
+  const node = cluster.node();
+  const times: Date[] = [];
+  for (let count = 0; count < 6; count++) {
+    await cluster.advance(count === 0 ? 2_000 : 12_000);
+    if (count === 4) await node.splitPartition(node.route('hamlet', from).partitionId);
+    await cluster.advance(2_000);
+    await node.service(from).add({ show: 'hamlet', seats: 1 });
+    await cluster.advance(1_500);
+    times.push(new Date(node.status().backup?.newestCutMs ?? 0));
+  }
+  const check = (period: object) =>
+    checkDeployment({ from, to, backup: { from: store, ...period } });
+  const resultsOf = async (period: object) => {
+    const { commandCount, differences } = await check(period);
+    assert.equal(commandCount, differences.length);
+    return differences
+      .map((each) => [each.from?.result, each.to?.result].map(String).join(' '))
+      .join();
+  };
+  // After the split, both begin again with the real state.
+  assert.equal(await resultsOf({}), '1 2,2 4,3 6,4 8,5 6,6 8');
+  assert.equal(await resultsOf({ since: times[1], at: times[3] }), '3 4,4 6');
+  await assert.rejects(check({ since: times[3], at: times[1] }), /since is after the cut/);
+  await assert.rejects(check({ since: 'soon' }), /option since is "soon"/);
 });

@@ -57,7 +57,11 @@ export const backupStoreDecoders: readonly Decoder[] = [
       '1h30m-ago',
     ].map(textSample),
     decode: (bytes) =>
-      understoodText(timeOf(Buffer.from(bytes).toString(), nowMs, 'UTC'), nowMs, 'UTC'),
+      understoodText(
+        timeOf(Buffer.from(bytes).toString(), nowMs, { localZone: 'UTC' }),
+        nowMs,
+        'UTC',
+      ),
     throws: ['INVALID_OPTION'],
     bytesPerByte: 200,
     weight: 0.2,

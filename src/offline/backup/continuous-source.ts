@@ -66,10 +66,20 @@ function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
 /** @param onProgress hears the share that is read */
 export async function continuousSource(
   objects: Objects,
-  { record, cut }: FoundCut,
-  onProgress: (share: number) => void = () => {},
+  found: FoundCut,
+  onProgress?: (share: number) => void,
 ): Promise<RestoreSource> {
-  const layout = await getObject(objects, record.layout, layoutCodec);
+  const layout = await getObject(objects, found.record.layout, layoutCodec);
+  return sourceOf(objects, layout, { ...found, onProgress });
+}
+
+/** Reads only the partitions that have a base in `layout`. */
+export function sourceOf(
+  objects: Objects,
+  layout: Layout,
+  given: FoundCut & { readonly onProgress?: ((share: number) => void) | undefined },
+): RestoreSource {
+  const { record, cut, onProgress = () => {} } = given;
   const indexes = new Map(record.tails.map((tail, at) => [tail.partitionId, cut.indexes[at]]));
   const copies = layout.bases.map((base) => ({
     base,
@@ -149,7 +159,8 @@ async function* tailsOf(
   },
 ): AsyncGenerator<Content, undefined> {
   const copies = new Map(given.copies.map((each) => [each.base.partitionId, each]));
-  const firsts = new Map(last.tails.map((tail) => [tail.partitionId, tail.fromSequence]));
+  const tails = last.tails.filter(({ partitionId }) => copies.has(partitionId));
+  const firsts = new Map(tails.map((tail) => [tail.partitionId, tail.fromSequence]));
   const firstSequence = [...firsts.values()].reduce((a, b) => Math.min(a, b), Infinity);
   for (const fetched of fetchRecords(objects, firstSequence, last.sequence)) {
     const { sequence, logs } = await fetched;

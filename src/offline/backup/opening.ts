@@ -8,9 +8,8 @@ import { newestRecord, type Objects } from '../../backup/objects.ts';
 import { locationRule } from '../../backup/options.ts';
 import { openStore } from '../../backup/stores/open.ts';
 import { timeOf } from '../../backup/times.ts';
-import { invalidOption } from '../../base/errors.ts';
+import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { type OptionTable, settingsOf } from '../../base/option-table.ts';
-import { corruptBackup } from '../../node/shared/formats/backup.ts';
 import {
   accessOptionTable,
   type BackupAccess,
@@ -19,6 +18,7 @@ import {
 import { systemClock } from '../../time/system-clock.ts';
 import { continuousSource, findCut } from './continuous-source.ts';
 import { checkedSingle, manifestName } from './directory.ts';
+import type { History } from './history.ts';
 import type { ChosenSource } from './source.ts';
 
 /** Calls of the store that may fail in a row, within about six seconds. */
@@ -40,7 +40,9 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
   if (isPath && !['records', 'states'].some((name) => existsSync(join(location, name)))) {
-    if (access.key !== undefined && existsSync(join(location, manifestName)))
+    if (!location.endsWith('.draft') && !existsSync(join(location, manifestName)))
+      throw noBackup(opened.title, `${manifestName} does not exist, nor any cut`);
+    if (access.key !== undefined)
       throw invalidOption('key', 'is given, but a single backup is not encrypted; omit it');
     return { kind: 'single', directory: location };
   }
@@ -53,9 +55,16 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
     mayRepeat: ({ details }, count) => details.status === undefined && count < attemptsMax,
   };
   const head = await newestRecord(objects);
-  if (head === undefined || head.spans.length === 0)
-    throw corruptBackup(`${opened.title} has no cut yet that can be restored`);
+  if (head === undefined) throw noBackup(opened.title, 'no cut was stored there');
+  if (head.spans.length === 0) throw noBackup(opened.title, 'its first snapshots are incomplete');
   return { kind: 'continuous', objects, head };
+}
+
+function noBackup(title: string, reason: string): KommanderError {
+  return new KommanderError(
+    `there is no backup in ${title}: ${reason}; check the path, and whether \`kommander status\` shows a cut`,
+    { code: 'BACKUP_CORRUPT', details: { reason } },
+  );
 }
 
 /** Timers do not keep a process alive, so one that waits for its next attempt would end. */
@@ -68,21 +77,22 @@ export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Re
 export async function openSource(
   { at, ...place }: Place & { readonly at?: Date | string | undefined },
   onProgress?: (share: number) => void,
-): Promise<ChosenSource> {
-  const atMs = at === undefined ? undefined : millisecondsOf(at);
+): Promise<ChosenSource & { readonly history?: History }> {
+  const atMs = at === undefined ? undefined : millisecondsOf(at, 'at');
   const backup = await openPlace(place);
   if (backup.kind === 'single') {
-    if (at === undefined || !existsSync(join(backup.directory, manifestName)))
-      return checkedSingle(backup.directory, onProgress);
+    if (at === undefined) return checkedSingle(backup.directory, onProgress);
     throw invalidOption('at', 'has no effect on a single backup, which has one time; leave it out');
   }
-  const found = await findCut(backup.objects, backup.head.spans, atMs);
-  const source = await continuousSource(backup.objects, found, onProgress);
-  return { source, timeMs: found.cut.timeMs };
+  const { objects, head } = backup;
+  const last = await findCut(objects, head.spans, atMs);
+  const source = await continuousSource(objects, last, onProgress);
+  return { source, timeMs: last.cut.timeMs, history: { objects, spans: head.spans, last } };
 }
 
-function millisecondsOf(at: unknown): number {
-  if (typeof at === 'string') return timeOf(at, systemClock.wallMs());
-  if (at instanceof Date && at.getTime() >= 0) return at.getTime();
-  throw invalidOption('at', 'is not valid; expected a Date, or a time as text');
+/** @throws INVALID_OPTION */
+export function millisecondsOf(time: unknown, option: string): number {
+  if (typeof time === 'string') return timeOf(time, systemClock.wallMs(), { option });
+  if (time instanceof Date && time.getTime() >= 0) return time.getTime();
+  throw invalidOption(option, 'is not valid; expected a Date, or a time as text');
 }

@@ -44,8 +44,8 @@ const loadsPerStep = 3;
 const switchLooks = { countMax: 600, pauseMs: 100 } as const;
 
 /**
- * Migrates the states in a backup, runs the commands after them with `from` and with `to`, and
- * lists those whose results, refusals, events or timers differ.
+ * Migrates the states in a backup, runs its commands of the last 24 hours with `from` and with
+ * `to`, and lists those whose results, refusals, events or timers differ.
  *
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED; an `Error` that names the partition
  *   in which a migration fails, or a replica would stop
@@ -72,7 +72,7 @@ export async function checkDeployment(
   for (const option of Object.keys(check))
     if (!['from', 'to', 'backup', 'machine'].includes(option))
       throw invalidOption(option, 'has no use beside backup; omit it, or make two checks');
-  if (!check.backup) throw invalidOption('backup', 'must be a place, or { from, at }');
+  if (!check.backup) throw invalidOption('backup', 'must be a place, or { from, at, since }');
   const { replayBackup } = await import('./replay.ts');
   return replayBackup(check);
 }

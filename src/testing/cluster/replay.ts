@@ -1,6 +1,6 @@
-// Tries a deployment on a backup. The deployed code replays each partition; the new code gets a
-// copy of its state, migrates it, and runs the same commands at the same times, with the same
-// random numbers. At the end, the migration runs once more, on the newest state.
+// Tries a deployment on a backup. The deployed code replays each partition; at the time `since`,
+// the new code gets a copy of its state, migrates it, and runs the same commands at the same times,
+// with the same random numbers. At the end, the migration runs once more, on the newest state.
 
 import { createReadStream } from 'node:fs';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -11,14 +11,20 @@ import { must } from '../../base/assert.ts';
 import { encode } from '../../base/codec.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import { machineField } from '../../cluster/partition-map.ts';
+import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
 import { originalEntry } from '../../node/shared/formats/gaps.ts';
 import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
 import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
-import { keptAlive, openSource } from '../../offline/backup/opening.ts';
-import { checkedContents, type SourceCopy } from '../../offline/backup/source.ts';
+import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
+import { keptAlive, millisecondsOf, openSource } from '../../offline/backup/opening.ts';
+import {
+  checkedContents,
+  type RestoreSource,
+  type SourceCopy,
+} from '../../offline/backup/source.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
+import type { Timestamp } from '../../ports/clock.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
 import type { Entry } from '../../raft/types.ts';
@@ -51,13 +57,22 @@ export interface BackupCheck {
   /** Where the backup is, or options as for `restoreBackup`. It is only read. */
   readonly backup:
     | string
-    | (BackupAccess & { readonly from: BackupLocation; readonly at?: Date | string });
+    | (BackupAccess & {
+        readonly from: BackupLocation;
+        /** The replay ends here. Default: the newest cut. */
+        readonly at?: Date | string;
+        /**
+         * Commands are compared from here on, as far as a continuous backup reaches back. Default:
+         * 24 hours before the end.
+         */
+        readonly since?: Date | string;
+      });
   /** The name of the machine in the option `machines`, if the backup has several. */
   readonly machine?: string;
 }
 
 export interface ReplayReport {
-  /** From the first command that was replayed to the cut. Some partitions may begin later. */
+  /** From the first command that was compared to the cut. Some partitions may begin later. */
   readonly since: Date;
   readonly until: Date;
   /** The commands and the timers that were compared. */
@@ -83,12 +98,15 @@ export interface ReplayDifference {
 }
 
 const listedMax = 100;
+const usualPeriodMs = 86_400_000;
 
 interface Replay {
   readonly from: Versions;
   readonly to: Versions;
   /** Holds one state at a time, which may not fit into memory. */
   readonly file: string;
+  /** Earlier commands only bring the old state up to date. */
+  readonly wantedSinceMs: number;
   commandCount: number;
   differenceCount: number;
   readonly differences: ReplayDifference[];
@@ -98,8 +116,10 @@ interface Replay {
 interface Partition {
   readonly copy: SourceCopy;
   readonly old: Recorder;
-  /** From the moment at which `old` has its newest version. */
+  /** From the first command that is compared. */
   next: Recorder | undefined;
+  /** The last entry that was read. */
+  index: number;
 }
 
 type Place = Omit<CommittedEntry, 'type' | 'data'>;
@@ -111,35 +131,30 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
     const to = versionsOf(check.to.definition as AnyDefinition);
     if (from.newest.number < to.oldest.number || from.newest.number > to.newest.number)
       throw invalidOption('to', `lacks version ${from.newest.number}; give it that as previous`);
-    const { backup } = check;
-    const { source, timeMs } = await openSource(
-      typeof backup === 'string' ? { from: backup } : backup,
-    );
-    const nameOf = ({ partitionId }: SourceCopy): string =>
-      machineField(source.map, partitionId).machine ?? 'stateMachine';
-    const names = [...new Set(source.copies.slice(1).map(nameOf))];
-    const name = check.machine ?? (names.length === 1 ? names[0] : undefined);
-    if (name === undefined || !names.includes(name))
-      throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
+    const { contents, timestamp, timeMs, wantedSinceMs } = await openTraffic(check, from);
     const directory = await mkdtemp(join(tmpdir(), 'kommander-replay-'));
     const tally = { commandCount: 0, differenceCount: 0, differences: [], sinceMs: timeMs };
-    const replay: Replay = { from, to, file: join(directory, 'state'), ...tally };
+    const replay: Replay = { from, to, file: join(directory, 'state'), wantedSinceMs, ...tally };
     const partitions = new Map<SourceCopy, Partition>();
     try {
-      for await (const content of checkedContents(source)) {
+      for await (const content of contents) {
         const { copy } = content;
-        if ('entries' in content) {
-          const partition = partitions.get(copy);
-          if (partition) await play(replay, partition, commandsIn(copy, content.entries));
-        } else if (nameOf(copy) === name) {
+        const partition = partitions.get(copy);
+        if ('pieces' in content) {
           const old = recorderOf(from.newest.definition, copy.partitionId);
-          partitions.set(copy, { copy, old, next: undefined });
+          partitions.set(copy, { copy, old, next: undefined, index: copy.baseIndex });
           if (content.pieces) await restoreBase(replay, { copy, old }, content.pieces);
-        } else for await (const _ of content.pieces ?? []);
+        } else if (partition !== undefined && 'entries' in content) {
+          partition.index += content.entries.length;
+          await play(replay, partition, commandsIn(copy, content.entries));
+        } else {
+          partitions.delete(copy);
+          await Promise.all([partition?.old.close(), partition?.next?.close()]);
+        }
       }
       for (const partition of partitions.values()) {
-        const { partitionId, index, baseTerm: term } = partition.copy;
-        const { timestamp } = source;
+        const { index, copy } = partition;
+        const { partitionId, baseTerm: term } = copy;
         await migrate(replay, partition, { partitionId, index, term, timestamp, restored: true });
         await partition.next?.close();
         partition.next = undefined;
@@ -156,6 +171,59 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
     const times = { since: new Date(sinceMs), until: new Date(timeMs) };
     return { ...times, commandCount, differenceCount, differences };
   });
+}
+
+interface Traffic {
+  /** Of the machine's partitions only. */
+  readonly contents: AsyncIterable<HistoryContent>;
+  /** Of the last cut. */
+  readonly timestamp: Timestamp;
+  readonly timeMs: number;
+  readonly wantedSinceMs: number;
+}
+
+async function openTraffic({ backup, machine }: BackupCheck, from: Versions): Promise<Traffic> {
+  const { since, ...place } =
+    typeof backup === 'string' ? { from: backup, since: undefined } : backup;
+  const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
+  const { source, timeMs, history } = await openSource(place);
+  const nameIn = (map: PartitionMap, { partitionId }: { partitionId: number }): string =>
+    machineField(map, partitionId).machine ?? 'stateMachine';
+  const names = [...new Set(source.copies.slice(1).map((copy) => nameIn(source.map, copy)))];
+  const name = machine ?? (names.length === 1 ? names[0] : undefined);
+  if (name === undefined || !names.includes(name))
+    throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
+  if (givenMs !== undefined && history === undefined)
+    throw invalidOption('since', 'has no effect on a single backup, which has one time; omit it');
+  const sinceMs = givenMs ?? timeMs - usualPeriodMs;
+  if (sinceMs > timeMs) {
+    const end = new Date(timeMs).toISOString();
+    throw invalidOption(
+      'since',
+      `is after the cut of ${end}, where the replay ends; go back further`,
+    );
+  }
+  const times = { timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
+  if (history === undefined)
+    return { ...times, contents: contentsOf(source, (copy) => nameIn(source.map, copy) === name) };
+  const oldest = from.oldest.number;
+  const contents = historyContents(history, {
+    sinceMs,
+    // The deployed code may have dropped the version of an earlier snapshot.
+    takes: (base, { map }, isLast) =>
+      nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
+  });
+  return { ...times, contents };
+}
+
+async function* contentsOf(
+  source: RestoreSource,
+  isWanted: (copy: SourceCopy) => boolean,
+): AsyncGenerator<HistoryContent, undefined> {
+  for await (const content of checkedContents(source)) {
+    if (isWanted(content.copy)) yield content;
+    else if ('pieces' in content) for await (const _ of content.pieces ?? []);
+  }
 }
 
 /** What a node would give to the machine. */
@@ -212,16 +280,22 @@ async function play(
   const applyOld = (some: readonly CommittedEntry[]): Promise<Applied[]> =>
     step(`at the replay of partition ${copy.partitionId} with from`, () => old.apply(some));
   let rest = entries;
-  // What ran before the deployed version did is not compared.
+  const isDue = ({ timestamp }: Place): boolean =>
+    timestampWallMs(timestamp) >= replay.wantedSinceMs;
+  // What ran before `since`, or before the deployed version did, is not compared.
   for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
     const call = callIn(first);
     if (call !== undefined && (await versionOf(old)) === 0)
       await applyOld([stepAt(first, { kind: 'begin', version: call.lastVersion })]);
-    if ((await versionOf(old)) === replay.from.newest.number) {
+    const isDeployed = (await versionOf(old)) === replay.from.newest.number;
+    if (isDeployed && isDue(first)) {
       await migrate(replay, partition, first);
       replay.sinceMs = Math.min(replay.sinceMs, timestampWallMs(first.timestamp));
     } else {
-      const count = rest.findIndex(({ type }) => type === serviceStepType) + 1 || rest.length;
+      const end = isDeployed
+        ? rest.findIndex(isDue)
+        : rest.findIndex(({ type }) => type === serviceStepType) + 1;
+      const count = end > 0 ? end : rest.length;
       await applyOld(rest.slice(0, count));
       rest = rest.slice(count);
     }

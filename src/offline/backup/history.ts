@@ -1,0 +1,115 @@
+// Reads a continuous backup from one cut to a later one, for a replay. A partition begins with its
+// base at the first cut, and takes a later base only where its entries do not lead there: after a
+// split, a merge or a gap.
+
+import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
+import { getObject, type Objects } from '../../backup/objects.ts';
+import { corruptBackup } from '../../node/shared/formats/backup.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { entriesOf, type FoundCut, fetchRecords, findCut, sourceOf } from './continuous-source.ts';
+import { type Content, checkedContents, type SourceCopy } from './source.ts';
+
+export type HistoryContent =
+  | Content
+  /** Nothing more comes for this copy, although the last cut is still ahead. */
+  | { readonly copy: SourceCopy; readonly isOver: true };
+
+export interface History {
+  readonly objects: Objects;
+  readonly spans: readonly Span[];
+  readonly last: FoundCut;
+}
+
+export interface Wanted {
+  readonly sinceMs: number;
+  /** Whether to read this base. @param isLast no later one will be offered */
+  takes(base: Base, layout: Layout, isLast: boolean): boolean;
+}
+
+interface Followed {
+  readonly copy: SourceCopy;
+  readonly rangeVersion: number;
+  /** The last entry that was produced. */
+  index: LogIndex;
+}
+
+/** Begins with the last cut up to `sinceMs`, or else the first. @throws BACKUP_CORRUPT */
+export async function* historyContents(
+  history: History,
+  wanted: Wanted,
+): AsyncGenerator<HistoryContent, undefined> {
+  const { objects, spans, last } = history;
+  const followed = new Map<PartitionId, Followed>();
+  const firstSequence = await sequenceAt(history, wanted.sinceMs);
+  let known: { readonly name: string; readonly layout: Layout } | undefined;
+  for (const fetched of fetchRecords(objects, firstSequence, last.record.sequence)) {
+    const record = await fetched;
+    const { sequence, layout: name } = record;
+    if (known?.name !== name) {
+      known = { name, layout: await getObject(objects, name, layoutCodec) };
+      yield* dropOutdated(followed, known.layout);
+    }
+    const isLast = sequence === last.record.sequence;
+    const cut = {
+      ...last.cut,
+      ...(!isLast && { indexes: record.tails.map(({ index }) => index) }),
+    };
+    yield* followedEntries(followed, { record, cut });
+    // The upload of a base may have been given up, unless a listed cut needs it.
+    const isListed = spans.some(
+      (span) => span.fromSequence <= sequence && sequence <= span.throughSequence,
+    );
+    if (!isListed || record.cuts.length === 0) continue;
+    const { layout } = known;
+    const bases = layout.bases.filter(
+      (base) => !followed.has(base.partitionId) && wanted.takes(base, layout, isLast),
+    );
+    if (bases.length === 0) continue;
+    const source = sourceOf(objects, { ...layout, bases }, { record, cut });
+    yield* checkedContents(source);
+    for (const copy of source.copies.slice(1)) {
+      const rangeVersion = layout.map.entries.get(copy.partitionId)?.rangeVersion ?? 0;
+      followed.set(copy.partitionId, { copy, rangeVersion, index: copy.index });
+    }
+  }
+}
+
+async function sequenceAt({ objects, spans, last }: History, timeMs: number): Promise<number> {
+  const span = spans.findLast(({ fromMs }) => fromMs <= timeMs);
+  const found = span && (await findCut(objects, [span], timeMs));
+  return Math.min(found?.record.sequence ?? spans[0]?.fromSequence ?? 1, last.record.sequence);
+}
+
+function* dropOutdated(
+  followed: Map<PartitionId, Followed>,
+  layout: Layout,
+): Generator<HistoryContent, undefined> {
+  const bases = new Map(layout.bases.map((base) => [base.partitionId, base]));
+  for (const [partitionId, { copy, rangeVersion, index }] of followed) {
+    const base = bases.get(partitionId);
+    if (base?.rangeVersion === rangeVersion && base.index <= index) continue;
+    followed.delete(partitionId);
+    yield { copy, isOver: true };
+  }
+}
+
+async function* followedEntries(
+  followed: ReadonlyMap<PartitionId, Followed>,
+  { record, cut }: FoundCut,
+): AsyncGenerator<Content, undefined> {
+  const ends = new Map(record.tails.map((tail, at) => [tail.partitionId, cut.indexes[at]]));
+  for (const { partitionId, runs } of record.logs) {
+    const log = followed.get(partitionId);
+    if (log === undefined) continue;
+    const throughIndex = ends.get(partitionId) ?? 0;
+    for await (const run of entriesOf(runs, record.sequence)) {
+      const entries = run.filter(({ index }) => index <= throughIndex);
+      if (entries.length === 0) continue;
+      if (entries[0]?.index !== log.index + 1)
+        throw corruptBackup(`${log.copy.file} has a gap after entry ${log.index}`);
+      log.index += entries.length;
+      yield { copy: log.copy, entries };
+    }
+  }
+}
