@@ -7,6 +7,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { lagText } from '../../src/cli/text/backup.ts';
 import { openNode } from '../../src/index.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
@@ -95,10 +96,20 @@ test('the server and the commands take the key and the endpoint, and say how the
   assert.match((await runCommand(restore)).stderr, /key is missing.*--backup-key-file/);
   const restored = await runCommand([...restore, '--backup-key-file', keyFile]);
   assert.match(restored.stdout, /^--at is .* UTC, 0 ms ago\nchose the cut of/, restored.stderr);
+  assert.match(
+    restored.stdout,
+    /restored a single node.*\n.*\n {2}kommander serve --node-id local/,
+  );
+  const typo = await list({}, '--from', `${bucket}s`);
+  assert.match(typo.stderr, /there is no backup in s3:.*shops: .*check the path/);
+  const nothing = await runCommand(['backup', 'check', '--from', join(directory, 'typo')]);
+  assert.match(nothing.stderr, /there is no backup in .*typo: .*check the path/);
+  assert.doesNotMatch((await list({}, '--help')).stdout, /--url|--key/);
   const refusals: [Record<string, string>, string[], RegExp][] = [
     [{ KOMMANDER_BACKUP_KEY: otherKey }, [], /key is not the one/],
     [{ KOMMANDER_BACKUP_KEY: 'password' }, [], /openssl rand -hex 32/],
     [{ KOMMANDER_BACKUP_KEY: key }, ['--backup-key-file', keyFile], /only one of them/],
+    [{}, ['--key', keyFile], /unknown option '--key'\nvalid options: .*--backup-key-file/],
     [{}, ['--backup-key-file', key], /names a file, not the key/],
   ];
   for (const [more, flags, message] of refusals) {
@@ -123,4 +134,14 @@ test('the server and the commands take the key and the endpoint, and say how the
     () => readServeOptions({ flags: { ...flags, backupKeyFile: keyFile }, environment: {} }),
     /--backup-key-file has no effect without --backup-to/,
   );
+  const held = { ...flags, backupHeldBytesMax: '2GiB' };
+  const read = (more: object) => readServeOptions({ flags: { ...held, ...more }, environment: {} });
+  assert.equal(read({ backupTo: bucket }).backupHeldBytesMax, 2 ** 31);
+  assert.throws(() => read({}), /--backup-held-bytes-max has no effect without --backup-to/);
+});
+
+test('a restore says when its cut is long before the time that was asked for', () => {
+  const restored = { clusterId: 'c', partitions: 1, versions: [], time: new Date(0) };
+  assert.equal(lagText(restored, 5_000) + lagText(restored, undefined), '');
+  assert.match(lagText(restored, 10_800_000), /^the cut is 3 h before --at: .* had stopped\n$/);
 });

@@ -79,7 +79,10 @@ function decrypted(
     throw damaged(name, 'is damaged, or a later release has encrypted it');
   // Only the id tells a wrong key from damage.
   if (!keyId.equals(bytes.subarray(offsets.keyId, offsets.salt)))
-    throw invalidOption('key', `is not the one that has encrypted ${name}; ${anotherPath}`);
+    throw invalidOption(
+      'key',
+      `is not the one that has encrypted ${name}; give that one: ${anotherPath}`,
+    );
   const head = bytes.subarray(0, offsets.ciphertext);
   const decipher = createDecipheriv('aes-256-gcm', ...secretsOf(key, head));
   decipher.setAAD(Buffer.from(name)).setAuthTag(bytes.subarray(-tagBytes));

@@ -17,14 +17,14 @@ import { developmentId, usualListen } from '../../server/options/machines.ts';
 import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import { variableOf } from '../../server/options/table.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { addClusterCommand, addCommand, addOptions } from '../command.ts';
+import { addClusterCommand, addCommand, addOptions, apartFromCluster } from '../command.ts';
 import type { HttpReply } from '../remote/http-client.ts';
 import { askedUrl, request } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
-import { checkText, cutText, type ListingJson, listingText } from '../text/backup.ts';
-import { restoredText } from '../text/restore.ts';
+import { checkText, cutText, type ListingJson, lagText, listingText } from '../text/backup.ts';
+import { restoredText, singleText } from '../text/restore.ts';
 
 interface BackupFlags {
   readonly out?: string;
@@ -97,7 +97,14 @@ export function addBackupCommands(program: Command): void {
       'raise it on all members to restore the same backup again (default: 1)',
     );
   const { nodeId, members, discovery, data, wal } = serveOptionTable;
-  addOptions(restore, { nodeId, members, discovery, data, wal });
+  addOptions(restore, {
+    nodeId: { value: nodeId.value, help: nodeId.help, otherwise: 'a single node' },
+    members,
+    discovery,
+    data: { ...data, help: 'the new directory of the node', isRequired: true },
+    wal,
+  });
+  for (const command of [list, check]) apartFromCluster(command);
   for (const command of [list, check, restore]) addOptions(command, backupAccessTable);
   restore.action(runRestore);
 }
@@ -208,7 +215,8 @@ async function runRestore(
   { from, backupKeyFile, backupEndpoint, at, attempt = '1', ...given }: RestoreFlags,
   command: Command,
 ): Promise<void> {
-  const flags = isAlone(given)
+  const isSingle = isAlone(given);
+  const flags = isSingle
     ? { ...given, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
     : given;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
@@ -242,7 +250,8 @@ async function runRestore(
     () =>
       understood +
       cutText(restored, memberItems(members).length) +
-      restoredText(restored, options, name),
+      lagText(restored, atMs) +
+      (isSingle ? singleText(restored, options) : restoredText(restored, options, name)),
   );
 }
 

@@ -4,6 +4,9 @@ import { durationText } from '../../base/wording.ts';
 import type { BackupStatus, RestoreResult } from '../../index.ts';
 import { linesText } from '../terminal/table.ts';
 
+/** While there are writes, a cut is at most this old. */
+const usualLagMsMax = 5_000;
+
 export interface ListingJson {
   readonly clusterId: string;
   readonly periods: readonly { readonly from: string; readonly until: string }[];
@@ -42,6 +45,13 @@ export function cutText({ time, versions }: RestoreResult, memberCount: number):
       return `the first start needs ${needed} of ${machine}`;
     }),
   ]);
+}
+
+/** An idle cluster writes nothing into its backup, so the backup cannot tell which it was. */
+export function lagText({ time }: RestoreResult, atMs: number | undefined): string {
+  const lagMs = (atMs ?? 0) - time.getTime();
+  if (lagMs <= usualLagMsMax) return '';
+  return `the cut is ${durationText(lagMs)} before --at: either nothing was written in between, or the backup had stopped\n`;
 }
 
 /** For the status of a node, whose JSON has `null` for what is unknown. */

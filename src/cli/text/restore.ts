@@ -21,3 +21,18 @@ export function restoredText(
     `Or run the file that exports these services:\n  kommander serve FILE ${flags}\n`
   );
 }
+
+/** For a node that is to run alone, perhaps beside the cluster. */
+export function singleText(restored: RestoreResult, options: ServeOptions): string {
+  const { clusterId, partitions, machines = [] } = restored;
+  const { nodeId, data, members = [] } = options;
+  const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's place\n`;
+  const flags = `--data ${data} --partitions ${partitions}`;
+  if (machines.every((name) => name === 'recipes'))
+    return `${head}start it with\n  kommander serve --node-id ${nodeId} ${flags} --members ${memberItems(members).join()}\n`;
+  return (
+    `${head}open it with your program, which has ${machines.join(', ')} in the option machines, and\n` +
+    `  data: ${JSON.stringify(data)}, partitions: ${partitions}\n` +
+    `or run the file that exports these services:\n  kommander serve FILE ${flags}\n`
+  );
+}
