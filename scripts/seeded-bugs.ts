@@ -48,7 +48,12 @@ process.stdout.write(`${missed.length} not found${missed.length > 0 ? `: ${misse
 process.exitCode = missed.length > 0 ? 1 : 0;
 
 function writeSeed({ id, model }: SeededBug, seed: number): void {
-  const own: Record<string, string> = { skips: 'skip-bugs', databases: 'database-bugs' };
+  const own: Record<string, string> = {
+    skips: 'skip-bugs',
+    databases: 'database-bugs',
+    backups: 'backup-bugs',
+    'continuous-backups': 'backup-bugs',
+  };
   const name = model === undefined ? 'catalogue' : (own[model] ?? 'model-bugs');
   const file = new URL(`../test/seeded-bugs/${name}.ts`, import.meta.url);
   const place = new RegExp(`(?<before>id: '${id}',.*?seed: )[\\d_]+`, 's');

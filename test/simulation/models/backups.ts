@@ -7,6 +7,7 @@ import { isKommanderError } from '../../../src/base/errors.ts';
 import { decodeManifest, FrameKind, framesOf } from '../../../src/node/shared/formats/backup.ts';
 import { type SingleBackup, singleSource } from '../../../src/offline/backup/single-source.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { type Model, type ModelProcess, within } from './support/model.ts';
 import { checkRestore, type Write, writing } from './support/restores.ts';
 
@@ -35,6 +36,7 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         for (;;) {
           await process.sleep(process.random.below(200));
           if (run.isOver) return;
+          if (process.random.below(4) === 0) handOver(process);
           await backUp(process).catch((error: unknown) => {
             if (!isKommanderError(error) || error.code === 'BACKUP_CORRUPT') throw error;
             run.count('failed');
@@ -55,6 +57,17 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
     };
   },
 };
+
+/** Gives the fault of a stale leader its occasion. */
+function handOver({ node, random }: ModelProcess): void {
+  const { partitions, roster } = node.status();
+  const led = partitions.filter(({ role }) => role === 'leader');
+  if (led.length === 0 || roster.length === 0) return;
+  const { nodeId } = oneOf(random, roster);
+  node.transferLeadership(oneOf(random, led).partitionId, nodeId).catch((error: unknown) => {
+    if (!isKommanderError(error)) throw error;
+  });
+}
 
 async function received(stream: AsyncIterable<Uint8Array>): Promise<SingleBackup> {
   const files = new Map<string, Uint8Array[]>();

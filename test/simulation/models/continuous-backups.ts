@@ -1,8 +1,9 @@
 // The model of continuous backups: all nodes share a store that is slow, fails before and after its
-// effects, and is away for seconds. Whenever it is looked at, every listed time must give one cut
-// with all that was written some seconds before, and in the end the backup must have caught up.
+// effects, and is away for seconds. A cut must be whole from the moment at which it is listed, and
+// every listed time must give one cut with all that was written some seconds before. In the end,
+// the backup must have caught up.
 
-import { gapMsMin } from '../../../src/backup/format.ts';
+import { gapMsMin, recordsPrefix } from '../../../src/backup/format.ts';
 import { newestRecord, type Objects } from '../../../src/backup/objects.ts';
 import { checkSpans } from '../../../src/offline/backup/checking.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
@@ -34,9 +35,14 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
     const heldBytesMax = oneOf(run.random, [4_096, 1_048_576]);
     let awayUntilMs = 0;
     const storeOf = (nodeId: string) =>
-      memoryStore(async (call, moment) => {
+      memoryStore(async (call, moment, name) => {
         if (call === 'delete' && moment === 'after') run.count('deletions');
+        if (call === 'putIfAbsent' && moment === 'after' && name.startsWith(recordsPrefix))
+          await checkNewest(run, writes, stored);
         if (run.isOver) return;
+        // So that records overtake the pieces of their bases.
+        if (moment === 'before' && /-p\d+-/.test(name) && run.random.below(4) === 0)
+          await processes.get(nodeId)?.sleep(run.random.below(1_500));
         if (run.random.below(200) === 0) awayUntilMs = run.nowMs() + run.random.below(7_000);
         // By the clock of the process, so that a pause or a crash meets the call.
         await processes.get(nodeId)?.sleep(run.random.below(oneOf(run.random, [2, 20, 400])));
@@ -75,13 +81,8 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
   },
 };
 
-/** @param completeMs the newest cut must have what was applied before; 0 for no such check */
-async function checkStore(
-  run: Run,
-  writes: readonly Write[],
-  { stored, completeMs }: { readonly stored: Map<string, Uint8Array>; readonly completeMs: number },
-): Promise<void> {
-  const objects: Objects = {
+function objectsOf(stored: Map<string, Uint8Array>): Objects {
+  return {
     store: memoryStore(undefined, new Map(stored)),
     title: 'the model',
     clock: virtualClock(),
@@ -89,6 +90,32 @@ async function checkStore(
     signal: new AbortController().signal,
     mayRepeat: () => false,
   };
+}
+
+/** Never rejects, because the shipper would take that for a failure of its store. */
+async function checkNewest(
+  run: Run,
+  writes: readonly Write[],
+  stored: Map<string, Uint8Array>,
+): Promise<void> {
+  const objects = objectsOf(stored);
+  try {
+    const spans = (await newestRecord(objects))?.spans ?? [];
+    if (spans.length === 0) return;
+    const source = await continuousSource(objects, await findCut(objects, spans, undefined));
+    await checkRestore(run, writes, { source, completeMs: 0 });
+  } catch (error) {
+    run.check(false, 'Every listed cut can be restored', () => String(error));
+  }
+}
+
+/** @param completeMs the newest cut must have what was applied before; 0 for no such check */
+async function checkStore(
+  run: Run,
+  writes: readonly Write[],
+  { stored, completeMs }: { readonly stored: Map<string, Uint8Array>; readonly completeMs: number },
+): Promise<void> {
+  const objects = objectsOf(stored);
   const spans = (await newestRecord(objects))?.spans ?? [];
   if (spans.length === 0 && completeMs === 0) return;
   const { problems } = await checkSpans(objects, spans);

@@ -11,7 +11,7 @@ import type {
   KeyRange,
   StateMachine,
 } from '../../../../src/ports/state-machine.ts';
-import type { NodeId } from '../../../../src/ports/transport.ts';
+import type { FrameItem, NodeId } from '../../../../src/ports/transport.ts';
 import type { PartitionId } from '../../../../src/ports/wal.ts';
 import type { SimulationSettings } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
@@ -52,6 +52,8 @@ export interface ModelParts<Machine extends StateMachine> {
   readonly failsAt?: (partitionId: PartitionId, range: KeyRange) => boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
+  /** Milliseconds by which an item that a node sends now is held back; `Infinity` loses it. */
+  readonly delayOf?: (item: FrameItem, from: NodeId, to: NodeId) => number;
   /**
    * The key by which an entry was routed; undefined if it was sent to a partition. Required with
    * `stateMachine` where partitions change.

@@ -72,9 +72,28 @@ export function modelProof(
     counts,
     play(world, clients) {
       const parts = model.begin(runOf(world, counts));
+      if (parts.delayOf !== undefined) delayItems(world, parts.delayOf);
       const seen = { processes: new Map(), applied: new Set<string>(), clientCount: 0 };
       return playOf({ world, clients, parts, ...seen });
     },
+  };
+}
+
+/** Unlike a fault of a link, this can let calls and Raft's messages overtake each other. */
+function delayItems(world: World, delayOf: NonNullable<ModelParts<StateMachine>['delayOf']>): void {
+  const transport = world.network.transport.bind(world.network);
+  world.network.transport = (from, clock) => {
+    const inner = transport(from, clock);
+    const send: typeof inner.send = (to, lane, frame) => {
+      const items = frame.items.filter((item) => {
+        const delayMs = world.isOver ? 0 : delayOf(item, from, to);
+        if (delayMs > 0 && delayMs < Infinity)
+          clock.setTimer(delayMs, () => void inner.send(to, lane, { ...frame, items: [item] }));
+        return delayMs === 0;
+      });
+      return inner.send(to, lane, { ...frame, items });
+    };
+    return { ...inner, send };
   };
 }
 

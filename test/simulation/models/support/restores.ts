@@ -1,8 +1,11 @@
-// What the models of backups share: clients that write a new key each time, and the check of what a
-// restore would read against the times at which these writes began and took effect.
+// What the models of backups share: clients that write a new key each time, faults that are aimed
+// at cuts, and the check of what a restore would read against the times at which these writes began
+// and took effect.
 
 import { must } from '../../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
+import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
+import { stepIn } from '../../../../src/node/replica/ranges/fence.ts';
 import {
   ledgerEntryIn,
   visitCommands,
@@ -12,6 +15,7 @@ import {
   type KeyValueMachine,
   keyValueMachine,
 } from '../../../../src/testing/simulation/clients/key-value-workload.ts';
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ModelParts, ModelRun } from './model.ts';
 
 type Run = ModelRun<never>;
@@ -27,6 +31,7 @@ export interface Write {
 export function writing(run: Run, writes: Write[]): ModelParts<KeyValueMachine> {
   return {
     stateMachine: keyValueMachine,
+    delayOf: aimAtCuts(run),
     keyOf: ({ data }) => commandIn(data).key,
     applied({ data }) {
       must(writes[commandIn(data).id], 'a client wrote it').appliedMs = run.nowMs();
@@ -44,6 +49,25 @@ export function writing(run: Run, writes: Write[]): ModelParts<KeyValueMachine> 
   };
 }
 
+/**
+ * Some nodes are asked late for their positions, so that writes, splits and merges fall between the
+ * answers. And a leader that hands over may hear no more of its partition, and go on believing that
+ * it leads.
+ */
+function aimAtCuts(run: Run): NonNullable<ModelParts<never>['delayOf']> {
+  const { random, settings } = run;
+  const deafUntilMs = new Map<string, number>();
+  return (item, from, to) => {
+    if (item.kind === 'call' && item.topic === positionsTopic.name && random.below(4) === 0)
+      return random.below(oneOf(random, [5, 20, 80]));
+    if (item.kind !== 'raft') return 0;
+    const [sender, receiver] = [`${item.partitionId} ${from}`, `${item.partitionId} ${to}`];
+    if (item.message.type === 'timeoutNow' && random.below(2) === 0)
+      deafUntilMs.set(sender, run.nowMs() + settings.electionMs);
+    return run.nowMs() < (deafUntilMs.get(receiver) ?? 0) ? Infinity : 0;
+  };
+}
+
 function commandIn(data: Uint8Array): { readonly id: number; readonly key: string } {
   return JSON.parse(utf8Text(data)) as { id: number; key: string };
 }
@@ -54,7 +78,7 @@ export async function checkRestore(
   writes: readonly Write[],
   { source, completeMs }: { readonly source: RestoreSource; readonly completeMs: number },
 ): Promise<void> {
-  const ids = await idsIn(source);
+  const ids = await idsIn(run, source);
   const restored = new Set(ids);
   run.check(
     restored.size === ids.length,
@@ -78,14 +102,24 @@ export async function checkRestore(
   }
 }
 
-async function idsIn(source: RestoreSource): Promise<number[]> {
+async function idsIn(run: Run, source: RestoreSource): Promise<number[]> {
   const ids: number[] = [];
   for await (const content of checkedContents(source)) {
     if ('entries' in content) {
-      for (const entry of content.entries)
+      const { partitionId } = content.copy;
+      const { rangeVersion = 0 } = source.map.entries.get(partitionId) ?? {};
+      for (const entry of content.entries) {
+        const step = stepIn(entry);
+        run.check(
+          step === undefined || step.kind === 'seal' || step.version <= rangeVersion,
+          'No log of a backup has a split or merge that its map lacks',
+          () => `entry ${entry.index} is ${JSON.stringify(step)}, the map has ${rangeVersion}`,
+          partitionId,
+        );
         visitCommands(entry, ledgerEntryIn(entry), (_index, _timestamp, { data }) => {
           ids.push(commandIn(data).id);
         });
+      }
       continue;
     }
     const pieces: Uint8Array[] = [];
