@@ -1,7 +1,8 @@
 // What does a continuous backup into a directory cost, and how long does a restore take? Clusters
 // of three nodes in this process take turns with and without the option. Then one node writes a
 // state of the given size, which is restored and opened. Values are random hexadecimal digits,
-// which compress to about half. Expected: under 5 % of the rate.
+// which compress to about half. Expected: under 5 % of the rate. The restore needs three times its
+// size on the disk.
 //
 //   npm run bench -- backup [--seconds 10] [--rounds 3] [--writers 64] [--restore-mib 5000]
 
@@ -111,15 +112,20 @@ async function measureRate(hasBackup: boolean): Promise<Round> {
 
 async function measureRestore(): Promise<void> {
   const [from, data] = [join(root, 'large-backup'), join(root, 'restored')];
+  const original = join(root, 'large');
   const options = { machines: { rows }, logger };
-  const node = await openNode({ ...options, data: join(root, 'large'), backup: { to: from } });
+  const node = await openNode({ ...options, data: original, backup: { to: from } });
+  const ageMs = (): number => node.status().backup?.ageMs ?? 0;
   for (let mib = 0; mib < restoreMib; mib++) {
     const add = (): Promise<unknown> => node.service(rows).add(randomText(rowBytes), patience);
     await Promise.all(Array.from({ length: 1_048_576 / rowBytes }, add));
+    // A writer that outruns the backup would cause a gap, and one more copy of the whole state.
+    while (ageMs() > 5_000) await sleep(100);
   }
   const writtenMs = performance.now();
-  while ((node.status().backup?.ageMs ?? 0) > performance.now() - writtenMs) await sleep(100);
+  while (ageMs() > performance.now() - writtenMs) await sleep(100);
   await node.close();
+  rmSync(original, { recursive: true });
   const startMs = performance.now();
   const elapsed = (): string => ((performance.now() - startMs) / 1_000).toFixed(1);
   await restoreBackup({

@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto';
 import { promisify } from 'node:util';
-import { deflateRaw, deflateRawSync, inflateRawSync } from 'node:zlib';
+import { deflateRaw, deflateRawSync, inflateRaw, inflateRawSync } from 'node:zlib';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -28,6 +28,7 @@ const headBytes = magic.byteLength + 32;
 const objectBytesMax = 67_108_864;
 /** Up to this size, compressing takes less than the way to the thread pool and back. */
 const inlineBytesMax = 32_768;
+const chunkSize = 1_048_576;
 const fastest = { level: 1 };
 const pageNamesMax = 1_000;
 const repeatMs = { min: 100, max: 2_000 } as const;
@@ -46,7 +47,7 @@ export async function putObject<Value>(
   const packed =
     plain.byteLength <= inlineBytesMax
       ? deflateRawSync(plain, fastest)
-      : await promisify(deflateRaw)(plain, { ...fastest, chunkSize: 1_048_576 });
+      : await promisify(deflateRaw)(plain, { ...fastest, chunkSize });
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
   if (await called(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
   // The answer to an earlier attempt may have been lost.
@@ -62,7 +63,7 @@ export async function getObject<Value>(
   const bytes = await bytesAt(objects, name);
   if (bytes === undefined) throw damagedObject(objects, name, 'is missing');
   try {
-    return decode(codec, unpackObject(name, bytes));
+    return decode(codec, await unpackObject(name, bytes));
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     throw damagedObject(objects, name, `cannot be read: ${error.message}`);
@@ -70,14 +71,17 @@ export async function getObject<Value>(
 }
 
 /** @throws MalformedBytesError */
-function unpackObject(name: string, bytes: Uint8Array): Uint8Array {
+async function unpackObject(name: string, bytes: Uint8Array): Promise<Uint8Array> {
   if (Buffer.compare(bytes.subarray(0, magic.byteLength), magic) !== 0)
     throw new MalformedBytesError('it is encrypted, or has the format of another version');
   const packed = bytes.subarray(headBytes);
   if (!checksumOf(name, packed).equals(bytes.subarray(magic.byteLength, headBytes)))
     throw new MalformedBytesError('its checksum does not match');
   try {
-    return inflateRawSync(packed, { maxOutputLength: objectBytesMax });
+    const limit = { maxOutputLength: objectBytesMax };
+    if (packed.byteLength <= inlineBytesMax) return inflateRawSync(packed, limit);
+    // In the thread pool, so that a restore writes one object while the next ones are inflated.
+    return await promisify(inflateRaw)(packed, { ...limit, chunkSize });
   } catch (error) {
     throw new MalformedBytesError(messageOf(error));
   }
