@@ -68,6 +68,21 @@ test('the slower follower of a busy leader gets batches, and all has arrived soo
   for (const id of ['b', 'c']) assert.equal(cluster.journal(id).entries.length, busyCount + 60);
 });
 
+test('a busy leader goes on batching after one pause, but not when it writes slowly (slow)', async () => {
+  await using cluster = await busyCluster();
+  await write(cluster, 60);
+  await cluster.run(20);
+  const sent = listen(cluster, 'appendEntries');
+  await write(cluster, 10);
+  assert.deepEqual(countsOf(sent), [10, 1]);
+  for (let i = 0; i < 3; i++) {
+    await cluster.run(20);
+    await write(cluster, 1);
+  }
+  await cluster.run(4);
+  assert.equal(cluster.journal('c').entries.length, busyCount + 60 + 10 + 3);
+});
+
 test('two of four followers get every append (slow)', async () => {
   await using cluster = await busyCluster(5);
   const sent = listen(cluster, 'appendEntries');

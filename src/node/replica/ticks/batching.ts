@@ -22,8 +22,9 @@ import { sendMessage } from '../turns.ts';
 const checkMs = 5;
 /** Appends that are further apart, or take longer to commit, are not held. */
 const gapMsMax = 10;
-/** Shorter bursts reach all followers at once. */
+/** Shorter bursts reach all followers at once. A gap halves the count, so one pause is forgiven. */
 const closeAppendsMin = 32;
+const closeAppendsMax = 4 * closeAppendsMin;
 /** The next append ends a batch of this age, or of so many appends or entries. */
 const batchMsMax = 20;
 const batchAppendsMax = 32;
@@ -43,7 +44,8 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   const atMs = nowMs(replicas);
   const isClose = atMs - batching.appendedAtMs <= gapMsMax && (pace?.commitMs ?? 0) <= gapMsMax;
   batching.appendedAtMs = atMs;
-  batching.closeCount = isClose ? batching.closeCount + 1 : 0;
+  const { closeCount } = batching;
+  batching.closeCount = isClose ? Math.min(closeCount + 1, closeAppendsMax) : closeCount >> 1;
   const isAwaited = replicas.node.tickCount - batching.awaitedAtTick < awaitedTicks;
   if (batching.closeCount < closeAppendsMin || isAwaited) {
     endBatching(replicas, partition);
