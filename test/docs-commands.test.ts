@@ -17,6 +17,7 @@ import {
   endOf,
   type Fence,
   fencesOf,
+  filesOf,
   inDirectory,
   isLike,
   read,
@@ -41,6 +42,8 @@ for (const [file, subject] of [
   test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
     await inDirectory(async (directory) => {
       const page = await withFreePorts(read(`docs/${file}.md`));
+      for (const [name, text] of filesOf('docs/operate/services.md'))
+        await writeFile(path.join(directory, name), text);
       await checkCommands(directory, fencesOf(page));
     });
   });

@@ -29,13 +29,12 @@ const fragmentCounts: Readonly<Record<string, number>> = {
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 2,
-  'docs/operate/discovery.md': 2,
-  'docs/operate/partitions.md': 1,
+  'docs/operate/discovery.md': 1,
 };
 /** Files of the guides that a test of their own runs, or with `needs`, `npm run test:package`. */
 const filesWithTest: readonly string[] = [
   'docs/build/testing.md file=wallet.test.ts needs=vitest',
-  'docs/operate/security.md file=leader.mjs',
+  'docs/operate/services.md file=notes.ts',
 ];
 
 test('every example of the guides is run', () => {
