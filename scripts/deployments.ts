@@ -1,6 +1,10 @@
 // `npm run test:deploy [-- RECIPE…]`: builds the image from the packed package, and runs the
 // recipes of deploy/, each in network, mount and process namespaces of its own.
 // docs/internals/testing.md#deployment-tests says what is real there and what is not.
+//
+// It needs Linux, root, and Debian's runc, iproute2, dnsmasq-base, openssl, curl, systemd and
+// etcd-server, with docker-compose, kubernetes-client and kubernetes-server from conda-forge. A
+// recipe whose programs are missing is skipped.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

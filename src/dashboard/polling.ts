@@ -1,4 +1,7 @@
 // Keeps the state current, one round of requests at a time, and notices when it is not.
+//
+// The page polls one node and keeps its history itself, so a cluster that nobody watches pays
+// nothing.
 
 import type { Access } from '../http/token-lines.ts';
 import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';

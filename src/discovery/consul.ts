@@ -1,5 +1,7 @@
 // Consul as a registry, over the HTTP API of the local agent. Every node is a service instance with
 // a check that it passes periodically. A blocking query waits for changes.
+//
+// A session would do too, but a service also appears in Consul's DNS.
 
 import { parseEndpoint } from '../base/endpoint.ts';
 import { settingsOf } from '../base/option-table.ts';

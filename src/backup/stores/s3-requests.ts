@@ -1,5 +1,7 @@
 // Signs a request to S3, sends it, and repeats it after a failure that may pass. Requests go to the
 // bucket's URL alone: no redirect is followed, and no metadata service is asked for keys.
+//
+// `aws4fetch` signs them, because the AWS client has 22 MB. So paging and retries are our own.
 
 import { createHash } from 'node:crypto';
 import * as http from 'node:http';

@@ -1,5 +1,8 @@
 // The routes that tell how a node is: its status, and the probes of supervisors and load balancers.
 // They ask no other node.
+//
+// Readiness waits for a node to catch up only once, or lag would take nodes out of service when
+// they are needed most.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import {

@@ -1,6 +1,9 @@
 // Finds what answers a request by its method and path. Both APIs of a node are tables of routes:
 // the HTTP API in the groups of src/http, and the JSON routes of the node's own port in
 // src/transport/calls/node-routes.ts.
+//
+// No library is used: the work lies in the shared port, signatures, limits and shutdown, which
+// libraries do not offer, and neither fastify nor hono is faster.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';

@@ -1,5 +1,7 @@
 // Where the peers are called. Every node announces its endpoint with the time of its start, and
 // passes on the announcements of the others; the newest announcement counts.
+//
+// Any fixed order of the sources of an address would sometimes prefer an outdated one.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Endpoint, MemberAddress, NodeId, Transport } from '../../ports/transport.ts';

@@ -1,5 +1,7 @@
 // What a caller of a schedule does next: the due times of a cron expression, and the policies for
 // missed, overlapping and interrupted runs. It reads no clock, and takes the time from the log.
+//
+// `croner` parses the expressions, because it knows time zones and has no dependencies.
 
 import { Cron } from 'croner';
 import { KommanderError } from '../library.ts';

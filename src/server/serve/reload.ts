@@ -1,6 +1,8 @@
 // The reload of a running server. Its options and the files that they name are all read and checked
 // first, then used at once: one bad file changes nothing. Other changes are reported as waiting for
 // a restart.
+//
+// A reload never adds or removes a protection, so the first token file needs a restart.
 
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';

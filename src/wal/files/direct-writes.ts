@@ -1,6 +1,9 @@
 // Lays out writes that bypass the page cache (`O_DIRECT`): whole blocks, from aligned memory. A log
 // is rarely read, and caching the log costs more processor time than everything else in a large
 // write. `node-file.ts` makes the system calls.
+//
+// This is done only on ext4 and XFS, because other file systems may not keep cached reads coherent.
+// The first read of an entry then goes to the disk.
 
 import { constants } from 'node:fs';
 import { diskFiguresAt } from './free-bytes.ts';

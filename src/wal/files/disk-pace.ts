@@ -2,6 +2,8 @@
 // per call, half the time of a sync on a good disk, and on a busy node a whole turn of the event
 // loop. So short calls run on the calling thread. When the disk becomes slow, the calls move to the
 // pool, so that the node can report the slow disk and transfer leadership.
+//
+// A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync.
 
 /** If recent syncs take longer than this on average, they run in the thread pool. */
 const inlineSyncMsMax = 1;

@@ -1,6 +1,9 @@
 // The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the
 // SDK collects. The API has no observable histogram, so durations are held until the collection and
 // recorded in one loop, which is cheaper than one by one.
+//
+// Metrics are counted in plain numbers, because a counter of OpenTelemetry's SDK looks up its
+// labels at every call.
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';

@@ -2,6 +2,8 @@
 // or an error with its code. Writes, checkpoints, readmissions and membership changes all go this
 // way. A proposal is sent only once, because it may have been appended although the answer was
 // lost. `forwarded.ts` receives the proposals and the answers.
+//
+// The writes of one turn share a message, so a full queue on the leader refuses them together.
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';

@@ -2,6 +2,10 @@
 // checkpoint, so a new leader knows when the next one is due. Only the leader proposes it; all
 // replicas take the checkpoint when they apply the entry. A node runs few checkpoints at a time, in
 // the order in which the partitions became due.
+//
+// A checkpoint waits until the log is as large as the last snapshot, because a large state would
+// otherwise be written again and again. It bypasses the queue of writes, which is always full under
+// constant load.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { entryBytesOf } from '../../../raft/log.ts';

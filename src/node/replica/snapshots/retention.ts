@@ -3,6 +3,8 @@
 // has only its log, so there a checkpoint compacts no entry that a member still lacks: the leader
 // writes the index that all members have stored into the checkpoint entry, and every replica
 // respects that index.
+//
+// Holds are not stored, because a hold whose owner never returns would fill the disk.
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';

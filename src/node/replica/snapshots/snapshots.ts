@@ -4,6 +4,11 @@
 // first the snapshot is complete and synced, then the base refers to it, and only when the base is
 // durable are older snapshots removed. `sending.ts` and `receiving.ts` transfer snapshots between
 // replicas.
+//
+// An iterable snapshot stops `apply` unless the machine has `concurrentSnapshots`, because a
+// generator would otherwise show a later state. A base names the last entry that the machine was
+// given: a machine with its own store cannot name the library's later entries, and would otherwise
+// restore a snapshot at every start.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, type KommanderError, withoutEffect } from '../../../base/errors.ts';

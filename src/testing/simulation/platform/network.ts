@@ -2,6 +2,9 @@
 // that are made and lost as with TCP. Each link has its own faults: loss, duplicates, reordering,
 // delay, low bandwidth, and silence in one direction. A frame in flight still arrives after its
 // sender has died.
+//
+// No transport duplicates or reorders frames, but the core must tolerate both. Only forwarded
+// writes are never duplicated.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
