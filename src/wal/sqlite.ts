@@ -2,6 +2,10 @@
 // transaction per batch and one sync per synced batch, all in a worker thread (`sqlite/worker.ts`).
 // This file knows which row has which run, and decides which rows a batch changes
 // (`engine/run-rows.ts`). The tables are in `sqlite/store.ts`.
+//
+// Runs are stored in the order of writing, with an index only in memory, so a batch of 64
+// partitions changes a few pages and not 64. SQLite would ignore the errors of its own checkpoints,
+// so the engine itself moves the journal into the tables.
 
 import { isKommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';

@@ -1,6 +1,14 @@
 // Which endpoints a node without a cluster asks, and whose answers count. Addresses pass from one
 // cluster to another. So a member to which the node's own options have not led counts only if its
 // cluster is likely the one that was meant.
+//
+// A node that was down when its cluster formed may know no member. So it also asks the endpoints in
+// the record that it has accepted, and those of nodes that have called it; the members keep calling
+// the addresses from `join` and discovery that no member has. Any of these may have passed to
+// another cluster. So the node prefers the cluster to which its own `join` or discovery leads, and
+// then one that has admitted its directory or whose record it knows. A node that lists only its own
+// address cannot tell whether it was left out or is the first of another cluster, and joins any
+// that was formed with the same `bootstrapExpect` and `partitions`.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
