@@ -28,7 +28,7 @@ const fragmentCounts: Readonly<Record<string, number>> = {
   'docs/build/versions.md': 1,
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
-  'docs/operate/deploy.md': 2,
+  'docs/operate/deploy.md': 1,
   'docs/operate/discovery.md': 1,
 };
 /** Files of the guides that a test of their own runs, or with `needs`, `npm run test:package`. */
