@@ -99,7 +99,7 @@ export class SqliteJournal implements JournalTable {
       WHERE position = ? AND key = ? AND ${kindOfRow} = 'message' RETURNING bytes`;
     for (const { position, key } of places)
       for (const { bytes } of this.#connection.own(sql).all(position, key))
-        this.#count({ kind: 'message', name: '', position }, bytes as number, -1);
+        this.#count({ kind: 'message', name: '', position }, Number(bytes), -1);
     const [first] = this.after(0, 'message');
     if (first !== undefined) this.tally.floors.message = first.position - 1;
   }

@@ -22,6 +22,7 @@ import {
   encodeValue,
 } from '../../src/typed/service/formats.ts';
 import { firstHeader } from '../../src/typed/service/header.ts';
+import { decodeMessageStep, encodeMessageStep } from '../../src/typed/service/messages/formats.ts';
 import { parseRowChanges } from '../../src/typed/service/tables.ts';
 import {
   decodeFocus,
@@ -178,6 +179,28 @@ export const typedDecoders: readonly Decoder[] = [
       (call) => encodeBinaryCall(call as Call) ?? [],
     ),
     decode: decodeCall,
+  }),
+  decoderOf({
+    ...facts,
+    name: 'message-step',
+    covers: ['typed/service/messages/formats.ts#decodeMessageStep'],
+    samples: [
+      encodeMessageStep({ kind: 'forget', messages: [[2, 'ada', 'receive', 'bob', 7, 5]] }),
+      encodeMessageStep({
+        kind: 'batch',
+        ...{ service: 'wallet', space: 1, unsentBytes: 99, lastVersion: 2 },
+        positions: [{ endHash: 2 ** 32, value: 2 }],
+        range: { fromHash: 0, endHash: 8 },
+        messages: [
+          {
+            ...{ command: 'receive', key: 'bob', input: '1', timestamp: 5, onRefusal: 'refund' },
+            ...{ position: 2, from: 'ada', fromHash: 3, hash: 7, firstVersion: 1 },
+            inputs: ['1', { code: 'INVALID_ARGUMENT', reason: 'no' }],
+          },
+        ],
+      }),
+    ],
+    decode: decodeMessageStep,
   }),
   decoderOf({
     ...facts,

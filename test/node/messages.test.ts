@@ -165,10 +165,10 @@ test('messages wait for their service and its version, and refuse only the comma
   const machines = { author, board: second };
   let node = await cluster.restart('a', { machines, holdVersions: { board: 1 } });
   await cluster.advance(1_000);
-  await node.service(author).write({ from: 'a', note: { to: 'x' }, how: 'answered' });
-  await cluster.advance(1_000);
   const texts = Array.from({ length: count }, (_, at) => `${at}`);
   assert.deepEqual(await node.service(second).notes('y'), texts);
+  await node.service(author).write({ from: 'a', note: { to: 'x' }, how: 'answered' });
+  await cluster.advance(1_000);
   assert.deepEqual(await node.service(second).notes('x'), []);
 
   node = await cluster.restart('a', { machines, holdVersions: undefined });

@@ -91,6 +91,7 @@ test('the status names the generation of each node, and who holds each feature b
       'skips bcde',
       'callers bcde',
       'queues bcde',
+      'messages bcde',
       'outcomes bcde',
       'cuts bcde',
     ],
@@ -174,6 +175,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'skips c:hold',
     'callers c:hold',
     'queues c:hold',
+    'messages c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -192,6 +194,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'skips c:hold',
     'callers c:hold',
     'queues c:hold',
+    'messages c:hold',
   ]);
 });
 

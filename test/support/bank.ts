@@ -79,6 +79,7 @@ export function bankIn(kind: keyof typeof keepings, journal: { readonly bytesMax
           { ...transfer, serial },
           { onRefusal: bank.commands.refund },
         );
+        return serial;
       }),
       receive: command({ key: ({ to }: Numbered) => to }, (state, transfer, context) => {
         const { from, amount, serial } = transfer;

@@ -152,6 +152,9 @@ interface SentJob extends Settings {
 interface JobReceiver {
   /** For `context.send`: adds a job to a queue. */
   readonly commands: { readonly push: (state: State, job: SentJob) => void };
+  /** These two let `node.failedMessages` take the machine. */
+  readonly queries: unknown;
+  readonly events: unknown;
 }
 
 function laterVersion(

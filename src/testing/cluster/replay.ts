@@ -227,7 +227,7 @@ async function* contentsOf(
 }
 
 /** What a node would give to the machine. */
-function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
+export function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
   const { partitionId, gaps, state } = copy;
   return entries
     .map((entry) => originalEntry(gaps, entry))

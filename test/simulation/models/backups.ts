@@ -69,7 +69,7 @@ function handOver({ node, random }: ModelProcess): void {
   });
 }
 
-async function received(stream: AsyncIterable<Uint8Array>): Promise<SingleBackup> {
+export async function received(stream: AsyncIterable<Uint8Array>): Promise<SingleBackup> {
   const files = new Map<string, Uint8Array[]>();
   let pieces: Uint8Array[] = [];
   let manifest: Uint8Array | undefined;

@@ -69,7 +69,9 @@ export async function drain(
   if (lane.isBusy) return;
   lane.isBusy = true;
   try {
-    while (!lane.isPaused && lane.queue.size > 0 && isCurrent(api, relay)) {
+    while (isCurrent(api, relay)) {
+      if (isDue(api, lane)) resume(lane);
+      if (lane.isPaused || lane.queue.size === 0) return;
       const [obstacle] = obstaclesOf(api.peers, 'messages');
       if (obstacle !== undefined)
         throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
@@ -88,14 +90,16 @@ export async function drain(
   }
 }
 
-/** Lets the lane try everything again, once no batch is under way. @returns whether it may */
-export function tryResume({ node }: Api, lane: Lane): boolean {
-  if (lane.isBusy || node.tickCount < (lane.retryTick ?? Infinity)) return false;
+/** Whether the lane may try everything again. */
+export function isDue({ node }: Api, { retryTick = Infinity }: Lane): boolean {
+  return node.tickCount >= retryTick;
+}
+
+function resume(lane: Lane): void {
   lane.isPaused = false;
   lane.retryTick = undefined;
   lane.held.clear();
   for (const message of lane.queue) if (message.firstVersion > lane.version) lane.early = message;
-  return true;
 }
 
 /** A receiver without a leader is tried again soon, because that costs no write. */

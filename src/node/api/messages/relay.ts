@@ -35,10 +35,10 @@ import {
   routedVersion,
   writeHere,
 } from '../../replica/index.ts';
-import { nowMs, spaceOfName, Waits } from '../../shared/index.ts';
+import { factoryOf, nowMs, spaceOfName, Waits } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Lane, Relay, WantedMessages } from '../state/messages.ts';
-import { drain, isCurrent, noteSettled, stepBytesOf, tryResume } from './lanes.ts';
+import { drain, isCurrent, noteSettled, stepBytesOf, isDue } from './lanes.ts';
 
 /** Called when a leader has applied entries, among them the first one of its term. */
 export function relayMessages(api: Api, partition: Partition): void {
@@ -94,7 +94,7 @@ export function tickRelays(api: Api): void {
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
     const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
     if (relay.reading === 'failed' || isSweep) void read(api, relay, isSweep);
-    for (const lane of lanes.values()) if (tryResume(api, lane)) send(api, relay, lane);
+    for (const lane of lanes.values()) if (isDue(api, lane)) send(api, relay, lane);
     if (delivered.length > 0) void forget(api, relay);
     else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
       relays.delete(partition.id);
@@ -192,8 +192,7 @@ function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]):
 function laneOf(api: Api, relay: Relay, receiver: Receiver, hash: number): Lane | undefined {
   const { map, lanes } = relay;
   const { machine, oldestVersion: version, newestVersion: lastVersion } = receiver;
-  const named = machine ? spaceOfName(api.settings, map, machine) : 0;
-  const space = machine === undefined ? relay.space : named;
+  const space = machine === undefined ? relay.space : spaceOf(api, machine);
   if (space === undefined) return undefined;
   const partitionId = partitionOfHash(map.ranges, space * hashEnd + hash);
   const range = map.entries.get(partitionId)?.range;
@@ -214,6 +213,13 @@ function laneOf(api: Api, relay: Relay, receiver: Receiver, hash: number): Lane 
   };
   lanes.set(partitionId, lane);
   return lane;
+}
+
+/** @param machine empty for the option `stateMachine` */
+function spaceOf({ settings, cluster: { map } }: Api, machine: string): number | undefined {
+  if (machine !== '') return spaceOfName(settings, map, machine);
+  const hasKeys = map.ranges[0]?.fromHash === 0;
+  return hasKeys && factoryOf(settings, map, 0) === settings.stateMachine ? 0 : undefined;
 }
 
 function send(api: Api, relay: Relay, lane: Lane): void {

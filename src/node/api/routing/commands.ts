@@ -143,9 +143,10 @@ function writeKeyed(
 /** @throws INVALID_ARGUMENT */
 function writeAndWait(...[method, given, input, all]: Parameters<typeof writeParsed>): Promise<unknown> {
   const { waitForMessages: isWanted = all.waitForMessages, ...options } = withRetry(all);
-  if (isWanted === false) return writeParsed(method, given, input, options);
-  if (isWanted !== true) throw badArgument('waitForMessages', isWanted);
-  const { owner, machine } = method.access;
+  const { owner, machine, versions } = method.access;
+  if (typeof isWanted !== 'boolean') throw badArgument('waitForMessages', isWanted);
+  if (!isWanted || versions.newest.definition.name === undefined)
+    return writeParsed(method, given, input, options);
   const time = new CallTime(owner.timing, options);
   let key = valid(keyOf, method.operation, input);
   const waiting: Method = {

@@ -51,6 +51,8 @@ async function attend(replicas: Replicas, partition: Partition): Promise<void> {
       const agenda = await partition.machine?.agenda?.();
       if (agenda === undefined) return;
       noteVersion(replicas, partition, agenda);
+      // The entries may have been applied before the node ran.
+      replicas.owner.onServiceApplied(partition);
       reviewSwitch(replicas, partition);
       if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });

@@ -128,9 +128,11 @@ async function verdictOf(version: Version, message: Message): Promise<string | R
   if (refusal !== undefined) return input;
   try {
     const { value } = await parsed(operation.options?.input, decodeValue(input));
-    if (operation.options?.key === undefined || keyOf(operation, value) === key)
-      return encodeValue(value);
-    throw new Error('it has another key after its schema; send it as the schema would return it');
+    if (operation.options?.key !== undefined && keyOf(operation, value) !== key)
+      throw new Error('it has another key after its schema; send it as the schema would return it');
+    const text = encodeValue(value);
+    if (text.length <= 2 * messageLimits.lengthMax) return text;
+    throw new Error(`it has ${text.length} characters after its schema, too many for an entry`);
   } catch (error) {
     return rejection(
       'INVALID_ARGUMENT',
