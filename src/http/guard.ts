@@ -47,18 +47,18 @@ export interface OptionNames {
 const problemTextsOf = ({ origins }: OptionNames) => ({
   'no-token': 'the request has no token: send the header "authorization: Bearer TOKEN"',
   'wrong-token':
-    'the token of the request is not valid here (if it is a signed one, its signer must be listed with full access or write=*)',
+    'the token of the request is not valid here. If it is a signed one, list its signer with full access or write=*',
   'expired-token': 'the token of the request has expired: get a new one',
   'wrong-claims':
-    'the signed token needs "service", and "exp" in seconds within a day from now; "read" and "write" are lists of up to 64 keys or "*", and "sub" is a short text',
+    'the signed token needs "service", and "exp" in seconds within a day from now. "read" and "write" are lists of up to 64 keys, or "*". "sub" is a short text',
   'service-only': 'a signed token reaches only its service, and may not use this route',
   'no-certificate': 'the connection has no client certificate',
   'wrong-certificate': 'the client certificate of the connection is not accepted here',
   'read-only':
     'the token is read-only: it shows the state of the cluster, but no keys, and changes nothing',
   'keys-only': 'the token is limited to keys with certain prefixes, and may not use this route',
-  'foreign-page': `the request comes from a web page of another origin: ${origins} lets pages make calls; behind a proxy, pass the Host header on, or require tokens`,
-  'foreign-host': `a browser may not use this host name for a server without authentication: use localhost or a name of this machine, or name its origin in ${origins}, or require tokens`,
+  'foreign-page': `the request comes from a web page of another origin. Name it in ${origins}. Behind a proxy, pass the Host header on, or require tokens`,
+  'foreign-host': `a browser may not use this host name for a server without authentication. Use localhost or a name of this computer, name the origin in ${origins}, or require tokens`,
 });
 
 type ProblemTexts = ReturnType<typeof problemTextsOf>;

@@ -89,7 +89,7 @@ export async function routesOf(
   return {
     groups: await Promise.all([...given].flatMap((machine) => machine?._routes?.() ?? [])),
     routeAdvice:
-      'This node runs services: it has no key-value store, and locks and queues only with recipeMachine among its machines',
+      'This node runs services, and has no key-value store. For locks and queues, add recipeMachine to its machines',
   };
 }
 

@@ -73,7 +73,7 @@ export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError)
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(layers.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = layers.settings;
-  const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;
+  const message = `another process with the identity of "${nodeId}" is connected to "${peer}". The data directory was copied, or the node was started twice. This process stops; remove the copy`;
   layers.failNode(
     new KommanderError(message, { code: 'NODE_COPIED', details: { nodeId, peer }, cause: error }),
   );

@@ -116,7 +116,7 @@ function checkNotNamed({ machines }: NodeSettings, partitionId: PartitionId, typ
       if (each !== typed) continue;
       throw invalidOption(
         'machines',
-        `has "${name}", which the option stateMachine runs in partition ${partitionId}; to keep that state, pass the very same value in both options, or leave "${name}" out`,
+        `has "${name}", which the option stateMachine runs in partition ${partitionId}. To keep that state, pass the very same value in both options. Otherwise leave "${name}" out`,
       );
     }
   }

@@ -35,7 +35,7 @@ export function checkOwnStores(layers: Layers): void {
     const place = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
     if (place <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0)) continue;
     throw new KommanderError(
-      `the store of the state machine of partition ${partitionId} ends at entry ${index}, which the restored or recovered log does not have; give it an empty store, or the one that the plan of the recovery names`,
+      `the store of the state machine of partition ${partitionId} ends at entry ${index}, which the restored or recovered log does not have. Give it an empty store, or the one that the recovery plan names`,
       { code: 'APPLY_FAILED', details: { partitionId, index } },
     );
   }

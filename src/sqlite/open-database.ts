@@ -53,7 +53,7 @@ export function openDatabase(setting: Setting): OpenDatabase {
     const own = new OwnTables(connection, logId);
     if (own.summary.logId !== logId && !formerLogIds.includes(own.summary.logId))
       throw new FreeKommanderError(
-        `the database ${files.path} belongs to another log: that of another node or cluster, or one that was since emptied or restored. Correct the option stateDirectory, or delete the files in that directory if the cluster or a backup has their data`,
+        `the database ${files.path} belongs to another log. It is from another node or cluster, or the log was emptied or restored. Correct the option stateDirectory. If the cluster or a backup has the data, you may delete the files in that directory instead`,
         { code: 'APPLY_FAILED' },
       );
     own.summary.logId = logId;

@@ -143,7 +143,7 @@ export function checkStored(connection: Connection, versions: Versions, number: 
   const difference = number && differenceFrom(connection, versionAt(versions, number));
   if (typeof difference !== 'string') return;
   throw new FreeKommanderError(
-    `the database ${connection.path} ${difference}; put the schema of version ${number} back, make the change in a new version, and restart the node. Nothing is lost`,
+    `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node`,
     { code: 'APPLY_FAILED' },
   );
 }

@@ -67,7 +67,7 @@ export function inCluster(nodeId: NodeId, options: Placing): Place {
   if (listen !== undefined) return { nodeId, listen };
   throw invalidOption(
     'listen',
-    `is missing, and members has no address for "${nodeId}": give one of them, or leave out nodeId for a single node`,
+    `is missing, and members has no address for "${nodeId}". Give listen or that address. For a single node, leave out nodeId`,
   );
 }
 

@@ -33,7 +33,7 @@ export function resizingOpener(
   if (names.length === 0) {
     throw invalidOption(
       splitBytes === undefined ? 'splitWritesPerSecond' : 'splitBytes',
-      'has no effect, because no service in machines can be split: give one keyed: true, or in SQLite the option keys',
+      'has no effect, because no service in machines can be split. Add keyed: true to a service in memory, or keys to one in SQLite',
     );
   }
   const limits = { splitBytes, splitWritesPerSecond, partitionsMin };

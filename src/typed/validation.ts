@@ -91,7 +91,7 @@ function isBounds(given: unknown): boolean {
 function checkKind(definition: AnyDefinition): void {
   const { apply, commands, events, version = 1 } = definition;
   if (apply === undefined && commands === undefined)
-    throw mistake('apply', 'is missing: give commands, or apply');
+    throw mistake('apply', 'is missing: give commands');
   // Nodes that still run the definition without `commands` would pass over their entries.
   if (apply !== undefined && commands !== undefined && version === 1)
     throw mistake('commands', 'can join apply only in a new version: give version and previous');
@@ -102,7 +102,7 @@ function checkKind(definition: AnyDefinition): void {
   if (unknown !== undefined) throw mistake('publicEvents', `has "${unknown}", which events lacks`);
   const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
   if (apply === undefined && lone !== undefined)
-    throw mistake(lone, 'concerns apply, which this machine lacks; see the options of command()');
+    throw mistake(lone, 'concerns apply, which this machine lacks. Use the options of command() instead');
 }
 
 function checkStorage(definition: AnyDefinition): void {
@@ -141,13 +141,13 @@ function checkVersion(definition: AnyDefinition): void {
     throw mistake('codec', 'must be that of previous');
   // The commands that a version takes over stay public.
   if (previous.authorize !== undefined && definition.authorize === undefined)
-    throw mistake('authorize', 'is missing: previous has it, so repeat it, or give () => true');
+    throw mistake('authorize', 'is missing: previous has it. Repeat it, or allow every call with () => true');
   if (canSplit(previous) && !canSplit(definition))
     throw mistake(
       previous.keyed === true ? 'keyed' : 'split',
       previous.keyed === true
         ? 'is missing: previous has keyed: true, and a new version must repeat that'
-        : 'is missing: previous can be split, so repeat its keys, or its split and merge',
+        : 'is missing: previous can be split. Repeat its keys, or its split and merge',
     );
 }
 

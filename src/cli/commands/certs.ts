@@ -20,7 +20,7 @@ export function addCertificateCommands(program: Command): void {
     name: 'certs',
     summary: 'make certificates for trying mutual TLS',
     description: 'Makes certificates for trying mutual TLS between nodes.',
-    examples: { 'For three nodes on this machine': 'kommander certs dev --nodes a,b,c' },
+    examples: { 'For three nodes on this computer': 'kommander certs dev --nodes a,b,c' },
   });
   addCommand(certs, {
     name: 'dev',
@@ -30,8 +30,8 @@ export function addCertificateCommands(program: Command): void {
       'authority is used to sign missing certificates; nothing is overwritten. For development only: the key of the ' +
       'authority is stored next to the others.',
     examples: {
-      'For three nodes on this machine': 'kommander certs dev --nodes a,b,c',
-      'Add one for a node on another machine': 'kommander certs dev --nodes d --hosts 10.0.0.4',
+      'For three nodes on this computer': 'kommander certs dev --nodes a,b,c',
+      'Add one for a node on another computer': 'kommander certs dev --nodes d --hosts 10.0.0.4',
     },
   })
     .requiredOption('--nodes <IDS>', 'node ids: a,b,c')

@@ -24,7 +24,7 @@ export function addLockCommand(program: Command): void {
     summary: 'run a command under a lock',
     description: `Wait for the lock NAME, and run COMMAND under it. ${tokenText}. ${exitText}`,
     examples: {
-      'Migrate from one machine at a time': 'kommander lock migration -- ./migrate.sh',
+      'Migrate from one computer at a time': 'kommander lock migration -- ./migrate.sh',
       'Do nothing if it runs elsewhere': 'kommander lock report --no-wait -- ./report.sh',
       'See who holds the lock': 'kommander lock report --holder',
       'See all locks and elections': 'kommander lock --list',

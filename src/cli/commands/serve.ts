@@ -109,9 +109,9 @@ function reportFailedStart(command: Command, options: ServeOptions, error: unkno
 export function addDemoCommand(program: Command, entryFile: string): void {
   const command = addCommand(program, {
     name: 'demo',
-    summary: 'run a three-node cluster on this machine and watch it',
+    summary: 'run a three-node cluster on this computer and watch it',
     description:
-      'Starts three nodes as processes on this machine, writes to all partitions from many clients, reads back, ' +
+      'Starts three nodes as processes on this computer, writes to all partitions from many clients, reads back, ' +
       'and checks at the end that no acknowledged write is missing. Ctrl-C ends it.',
     examples: {
       'Kill a leader every five seconds': 'kommander demo --kill-leader-every 5',

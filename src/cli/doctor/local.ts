@@ -74,7 +74,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
       : ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`),
     unchecked(
       'ports',
-      `whether other machines reach ${options.advertise}`,
+      `whether other computers reach ${options.advertise}`,
       'Run this again after the start.',
     ),
   );

@@ -32,8 +32,8 @@ export function checkLoopback(options: ServeOptions, peers: readonly string[]): 
   const distant = peers.find((endpoint) => !isLoopback(endpoint));
   const option = (['listen', 'advertise'] as const).find((name) => isLoopback(options[name]));
   if (distant === undefined || option === undefined) return [];
-  const found = `only this machine reaches --${option} ${options[option]}, but a peer is at ${distant}`;
-  return [warning('ports', found, `Give --${option} an address of this machine in that network.`)];
+  const found = `only this computer reaches --${option} ${options[option]}, but a peer is at ${distant}`;
+  return [warning('ports', found, `Give --${option} an address of this computer in that network.`)];
 }
 
 function isLoopback(endpoint: string): boolean {

@@ -64,7 +64,7 @@ export async function examineRemotely(target: Target): Promise<Examination> {
   const examination = await examineRunning(target);
   const lacking = checkNames
     .filter((name) => !examination.checks.some((check) => check.name === name))
-    .map((name) => unchecked(name, 'needs the options of the node, on its machine'));
+    .map((name) => unchecked(name, 'needs the options of the node, on its computer'));
   return { ...examination, checks: [...examination.checks, ...lacking] };
 }
 

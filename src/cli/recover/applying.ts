@@ -57,7 +57,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const partitions = plan.partitions.filter(({ machine }) => machine === undefined).length - 1;
   const lines = [
     `Made and checked the directories of cluster ${newClusterId}.`,
-    'Move each to its machine, and start all of them, with your other options:',
+    'Move each to its computer, and start all of them, with your other options:',
     ...directories.map(
       ({ nodeId, path }) =>
         `  kommander serve --node-id ${nodeId} --data ${path} --partitions ${partitions} --members ${memberItems(members).join()}`,

@@ -134,7 +134,7 @@ function admitWaiting(admission: Admission): void {
 
 function crowdedOut(): KommanderError {
   return new KommanderError(
-    'the time of the call has passed while earlier calls of this client were under way; nothing was sent: begin fewer at once, or raise timeoutMs',
+    'the time of the call has passed while earlier calls of this client were under way; nothing was sent. Make fewer calls at once, or raise timeoutMs',
     { code: 'QUEUE_FULL' },
   );
 }

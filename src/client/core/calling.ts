@@ -308,6 +308,6 @@ function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderErro
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
   }
   if (cause.code === 'OUTCOME_UNKNOWN' || cause.code === 'RESULT_UNAVAILABLE') return cause;
-  const message = `an attempt of the write may have committed, and the call ended with ${cause.code} (${cause.message}): repeat it only with the same idempotencyKey, or with ifIndex`;
+  const message = `an attempt of the write may have committed, and the call ended with ${cause.code} (${cause.message}). Repeat it only with the same idempotencyKey, or with ifIndex`;
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }

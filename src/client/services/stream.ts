@@ -261,6 +261,6 @@ function takeNotice(
 
 export function malformedStream(cause?: unknown): KommanderError {
   const message =
-    'the stream has something that no node sends: check any proxy in front of the node';
+    'the stream has data that no node sends; check any proxy in front of the node';
   return new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
 }

@@ -77,7 +77,7 @@ export function serviceNamed({ services }: ServedServices, name: string): Served
   const service = services.get(name);
   if (service !== undefined) return service;
   throw notFound(
-    `this node has no service ${shownJson(name, 64)} with anything public; it has ${listed(services)}. A service has its name from the option machines`,
+    `this node has no service ${shownJson(name, 64)} with anything public; it has ${listed(services)}. Use its name in the option machines`,
     name,
   );
 }
@@ -87,7 +87,7 @@ export function methodNamed(service: ServedService, name: string): Method {
   const method = service.methods.get(name);
   if (method !== undefined) return method;
   throw notFound(
-    `the service "${service.name}" has no public command or query ${shownJson(name, 64)}; it has ${listed(service.methods)}. Only the option "public: true" makes one public`,
+    `the service "${service.name}" has no public command or query ${shownJson(name, 64)}; it has ${listed(service.methods)}. To make one public, give it the option "public: true"`,
     `${service.name}/${name}`,
   );
 }

@@ -137,7 +137,7 @@ function checkRange({ access }: ServedService, group: CommandGroup): void {
   const isSame = known?.fromHash === fromHash && known.endHash === endHash;
   if (isSame && known.rangeVersion === rangeVersion) return;
   throw new KommanderError(
-    `this node does not know version ${rangeVersion} of the group's range; nothing was written, ask another node`,
+    `this node does not know version ${rangeVersion} of the group's range; nothing was written. Ask another node`,
     { code: 'PARTITION_MOVED', details: { partitionId: known?.partitionId ?? 0 } },
   );
 }

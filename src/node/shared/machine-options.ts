@@ -137,6 +137,6 @@ export function renamingRefusal(
   if (added === undefined || lacked === undefined) return undefined;
   return invalidOption(
     'machines',
-    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state; a renamed machine must keep its name here, as in { ${lacked}: ${added} }. To give "${lacked}" up, deploy without both, and call removeMachine`,
+    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${lacked}: ${added} }. To give "${lacked}" up, deploy without both, and call removeMachine`,
   );
 }

@@ -131,7 +131,7 @@ export const serveOptionTable = {
   },
   insecure: {
     value: switched,
-    help: 'allow unauthenticated access to this node and its HTTP API from other machines',
+    help: 'allow unauthenticated access to this node and its HTTP API from other computers',
     byDefault: false,
   },
   tlsCertificate: {
@@ -260,7 +260,7 @@ export const serveOptionTable = {
   },
   memoryBytesMax: {
     value: byteCount(67_108_864, node.memoryBytesMax.max),
-    help: 'memory that this process may use, if that is less than its container or machine has',
+    help: 'memory that this process may use, if that is less than its container or computer has',
     otherwise: 'all of that',
   },
   memoryGuard: {

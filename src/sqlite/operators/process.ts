@@ -116,7 +116,7 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   throw refusal(
     'problem' in answer
       ? answer.problem
-      : 'the answer, or the rows that it needs from all partitions, have too many bytes; narrow the statement with WHERE or LIMIT, or ask each partition',
+      : 'the answer, or the rows that it needs from all partitions, have too many bytes. Narrow the statement with WHERE or LIMIT, or ask each partition',
   );
 }
 

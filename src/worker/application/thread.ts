@@ -155,7 +155,7 @@ function threadFailed(what: string, cause: unknown): KommanderError {
 
 function queueFull(): KommanderError {
   return new KommanderError(
-    `${unreadBytesMax} bytes of calls wait for the thread of this node; the call had no effect, try again later`,
+    `${unreadBytesMax} bytes of calls wait for the thread of this node; the call had no effect. Try again later`,
     { code: 'QUEUE_FULL' },
   );
 }

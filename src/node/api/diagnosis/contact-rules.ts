@@ -148,7 +148,7 @@ const mutual = {
   'node-unreachable': {
     text: 'is cut off from',
     nextStep:
-      'Check its machine, network and firewall. `kommander explain --url URL` at another node shows the other side.',
+      'Check its computer, network and firewall. `kommander explain --url URL` at another node shows the other side.',
   },
 } as const;
 
@@ -171,7 +171,7 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
 function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Complaint[]): Finding {
   const evidence = evidenceOf(about);
   const finding = { cause, severity: 'critical', nodeId, evidence } as const;
-  const ifGone = `If its machine is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
+  const ifGone = `If its computer is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
   switch (cause) {
     case 'directory-emptied':
       return emptiedFinding(nodeId, evidence);
@@ -189,7 +189,7 @@ function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Compla
       return {
         ...finding,
         summary: `node ${nodeId} does not answer: the network is cut, or the node is frozen or gone`,
-        nextStep: `Check its machine, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
+        nextStep: `Check its computer, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
       };
   }
 }

@@ -188,7 +188,7 @@ function stopped(_: Case, { partitionId, nodeId, stopped: error }: ReplicaReport
 
 function stoppedStep(code: string, partitionId: PartitionId): string {
   if (code === 'APPLY_FAILED')
-    return `Correct the state machine and restart the node, which applies the entry again; or skip the entry that the error names. \`kommander explain ${partitionId}\` shows the other replicas.`;
+    return `Correct the state machine and restart the node, which applies the entry again. Or skip the entry that the error names. \`kommander explain ${partitionId}\` shows the other replicas.`;
   if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
   return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
 }
@@ -206,7 +206,7 @@ function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
     summary: `writes through node ${nodeId} wait for its state machine in`,
     evidence: () =>
       `committed but not applied: ${entriesText(commitIndex - lastApplied)}, with a delay of ${durationText(applyDelayMs)}`,
-    nextStep: `Find out what apply or snapshot waits for. \`kommander explain ${partitionId}\` shows whether it advances.`,
+    nextStep: `Find out what the state machine waits for. \`kommander explain ${partitionId}\` shows whether it advances.`,
   };
 }
 

@@ -27,7 +27,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 const raisings: Readonly<Record<MemoryLimit, string>> = {
   heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
   resident:
-    'Give its container or machine more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
+    'Give its container or computer more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
   quota: 'Restart it with a larger option quotaBytes (--quota-bytes)',
 };
 
@@ -50,7 +50,7 @@ export function memoryFinding({ nodeId, memory, largestStates }: NodeReport): Fi
       `${useText(memory, limit)}; that is ${Math.round(100 * memory.fullness)} % of the use at which writes are refused`,
       ...(largest.length > 0 ? [`its largest states: ${listed(largest)}`] : []),
     ],
-    nextStep: `${raisings[limit]}; or split large partitions (\`kommander partitions split ID\`), add nodes and set a replication factor, so that each node holds less; or delete data. A refusal ends by itself.`,
+    nextStep: `${raisings[limit]}, or delete data. To make each node hold less, split large partitions (\`kommander partitions split ID\`), add nodes and set a replication factor. A refusal ends by itself.`,
   };
 }
 
@@ -122,9 +122,9 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
 }
 
 function likelyCauses(isEachAlone: boolean): string {
-  const chance = 'apply uses the clock, randomness or something else outside its arguments';
+  const chance = 'a command uses the clock, randomness or something else outside its arguments';
   const others =
-    'the nodes run or ran different versions of apply or initial; a read or query changes the state';
+    'the nodes run or ran different code for a command or for initial; a read or query changes the state';
   const ofApplication = isEachAlone ? `${chance}; ${others}` : `${others}; ${chance}`;
   return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
 }
@@ -147,10 +147,10 @@ function bugFindings({ reports }: Facts): Finding[] {
       cause: 'apply-bug',
       severity: 'warning',
       ...about(ids),
-      summary: `apply has met a bug in ${partitionsText(ids)}; what it changed in memory until then stays`,
+      summary: `a command has met a bug in ${partitionsText(ids)}; what it changed in memory until then stays`,
       evidence: few(lines),
       nextStep:
-        'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, call `context.refuse`; in a machine with apply, throw another class of error. `kommander verify` shows whether the replicas are still equal.',
+        'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, call `context.refuse`, or throw an error class of your own. `kommander verify` shows whether the replicas are still equal.',
     },
   ];
 }
@@ -167,7 +167,7 @@ function digestFindings({ reports }: Facts): Finding[] {
       summary: `the state of ${partitionsText(ids)} cannot be compared, and perhaps not stored`,
       evidence: few(failures.map((each) => `in partition ${each.partitionId}: ${each.message}`)),
       nextStep:
-        'Act now: a typed state that cannot be encoded stops all its replicas at the next checkpoint. Until then a command can remove the value; afterwards only a restart with a corrected apply or a stateCodec helps. Then run `kommander verify`.',
+        'Act now: a typed state that cannot be encoded stops all its replicas at the next checkpoint. Until then a command can remove the value. Afterwards, restart with corrected commands or a stateCodec. Then run `kommander verify`.',
     },
   ];
 }

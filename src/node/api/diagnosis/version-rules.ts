@@ -28,7 +28,7 @@ function heldBackFinding({ machine, nodes, versions, heldBackBy }: MachineVersio
     summary: `the machine "${machine}" cannot switch to version ${newest} yet, so the calls that need it are refused`,
     evidence: heldBackBy.map(({ message }) => message),
     nextStep: heldBackBy.some(({ reason }) => reason === 'migration')
-      ? 'Correct the data with the commands of the present version, or correct `migrate`; the event migration-failed in the log has the stack. The trial is repeated by itself.'
+      ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The trial is repeated by itself.'
       : 'The partitions switch by themselves once none of this is left.',
   };
 }

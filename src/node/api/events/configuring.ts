@@ -39,7 +39,7 @@ export async function configure(journals: Journals, settings: SubscriptionSettin
 
 function upgradeNeeded(name: string): KommanderError {
   return new KommanderError(
-    `"${name}" cannot have attempts or whenFull yet; upgrade all nodes, and restart them without holdGeneration. upgradeStatus names those that hold back the feature journals`,
+    `"${name}" cannot have attempts or whenFull yet. Upgrade all nodes, and restart them without holdGeneration. upgradeStatus() shows which nodes lack the feature journals`,
     { code: 'UPGRADE_NEEDED', details: {} },
   );
 }

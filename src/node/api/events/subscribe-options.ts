@@ -134,7 +134,7 @@ export async function subscriptionSettings(
   if (consumer !== undefined && (hold !== undefined || isFromState || 'after' in Object(given)))
     throw invalidOption(
       'consumer',
-      'keeps the position in the cluster, and cannot be given with after, hold or a query; if you store the cursor, use hold',
+      'keeps the position in the cluster, and cannot be given with after, hold or a query. If you store the cursor yourself, use hold',
     );
   if (consumer === undefined && leaseMs !== undefined)
     throw invalidOption('leaseMs', 'needs consumer');
@@ -148,7 +148,7 @@ export async function subscriptionSettings(
   if (after !== undefined && isPartial && !isFromState)
     throw invalidOption(
       'from',
-      'must name the query, because the cursor is amid its answers; or else the cursor is that of another key',
+      'must name the query, because the cursor lies between its answers. If there was no query, the cursor belongs to another key',
     );
   return {
     cursor,

@@ -36,7 +36,7 @@ export function isFarAhead({ gaps, raft }: Log, index: LogIndex): boolean {
  */
 export function otherHistory(partitionId: PartitionId, fromIndex: LogIndex): KommanderError {
   return new KommanderError(
-    `index ${fromIndex} of partition ${partitionId} follows entries that were lost when this cluster was restored or recovered; discard what was built from them, read the state, then continue from there`,
+    `index ${fromIndex} of partition ${partitionId} follows entries that were lost when this cluster was restored or recovered. Discard what was built from them, read the state, then continue from there`,
     { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
   );
 }

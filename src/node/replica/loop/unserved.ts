@@ -22,12 +22,12 @@ export function unservedError(
   const name = cluster.map.machines[space ?? -1];
   if (name !== undefined)
     return new KommanderError(
-      `partition ${partitionId} belongs to the machine "${name}", which this node was not given, so the replica stopped and keeps its data; add "${name}" to the option machines, then restart the node, or give the machine up with removeMachine`,
+      `partition ${partitionId} belongs to the machine "${name}", which this node was not given. The replica stopped and keeps its data. Either add "${name}" to the option machines and restart the node, or give the machine up with removeMachine`,
       { code: 'APPLY_FAILED', details: { partitionId } },
     );
   if (settings.machines.size === 0 && !space) return undefined;
   return new KommanderError(
-    `partition ${partitionId} is for the option stateMachine, which this node does not have; address a machine instead, as in node.route(key, machine)`,
+    `partition ${partitionId} is for the option stateMachine, which this node does not have; address a machine instead, as in node.service(machine) or node.route(key, machine)`,
     { code: 'UNKNOWN_PARTITION', details: { partitionId } },
   );
 }
@@ -47,6 +47,6 @@ export function checkUnused(replicas: Replicas, { partitionId, lastIndex }: Stor
   if (lastIndex === 0 || isRetired(replicas.cluster.map, partitionId)) return;
   throw invalidOption(
     'stateMachine',
-    `is missing, but partition ${partitionId} has a log that belongs to no name of the option machines; pass its machine in both options, as in { stateMachine: shop, machines: { shop } }. Once all nodes have run like this, the partitions of its keys have that name and need no stateMachine`,
+    `is missing, but partition ${partitionId} has a log that belongs to no name of the option machines. To give it a name, pass its machine in both options, as in { stateMachine: shop, machines: { shop } }. Once all nodes have run like this, the partitions of its keys need no stateMachine`,
   );
 }

@@ -182,7 +182,7 @@ export async function restoreBase(
 
 function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
   return new KommanderError(
-    `the log of partition ${partitionId} is empty, but the store of its state machine is not; if the data directory was emptied, delete that store too, then restart the node`,
+    `the log of partition ${partitionId} is empty, but the store of its state machine is not. If the data directory was emptied, delete that store too and restart the node`,
     { code: 'APPLY_FAILED', details: { partitionId } },
   );
 }
