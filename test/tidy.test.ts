@@ -144,6 +144,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'ports/clock',
     'time/timestamp',
     'base/json-flaws',
+    'base/on-abort',
     'base/shown-json',
     'base/wording',
     'typed/health',

@@ -5,6 +5,9 @@
 import { type ChoiceRule, type IntegerRule, timerMsMax } from './option-table.ts';
 import { ownGeneration } from './release.ts';
 
+/** The id of a node that was given none, by `openNode` and `kommander serve` alike. */
+export const developmentId = 'local';
+
 /** The highest number of nodes in a cluster. */
 export const memberCountMax = 1_024;
 

@@ -18,7 +18,6 @@ import type {
 } from './group.ts';
 import { operatorRoutes } from './operators/routes.ts';
 import { serviceRoutes } from './services/group.ts';
-import { streamRoutes } from './services/streams.ts';
 
 interface Mount<Given> {
   readonly group: RouteGroup<unknown, Given>;
@@ -49,9 +48,7 @@ export class Mounts<Given> {
   constructor(options: MountOptions<Given>) {
     this.#options = options;
     // The router tries the routes in this order, and operators call least often.
-    this.#mounts = [...options.groups, serviceRoutes, streamRoutes, operatorRoutes].map(
-      (group) => ({ group }),
-    );
+    this.#mounts = [...options.groups, serviceRoutes, operatorRoutes].map((group) => ({ group }));
     const table: Record<string, MountedRoute> = {};
     const parameters: Record<string, string> = {};
     for (const mount of this.#mounts) {

@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path';
 import { inspect } from 'node:util';
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
+import { developmentId } from '../base/node-limits.ts';
 import { checkGiven, settingsOf } from '../base/option-table.ts';
 import { isError } from '../base/thrown.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
@@ -15,9 +16,6 @@ import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
 import { limitRepeats } from '../time/repeats.ts';
 import { stateFolderName } from '../wal/directory/store-directory.ts';
 import { directoryOptionTable, type StartOptions, servingOptionTable } from './options.ts';
-
-/** The id of a node that was given none. */
-const developmentId = 'local';
 
 /** @throws INVALID_OPTION */
 export async function withDefaults(given: StartOptions): Promise<NodeOptions> {

@@ -102,7 +102,10 @@ function checkKind(definition: AnyDefinition): void {
   if (unknown !== undefined) throw mistake('publicEvents', `has "${unknown}", which events lacks`);
   const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
   if (apply === undefined && lone !== undefined)
-    throw mistake(lone, 'concerns apply, which this machine lacks. Use the options of command() instead');
+    throw mistake(
+      lone,
+      'concerns apply, which this machine lacks. Use the options of command() instead',
+    );
 }
 
 function checkStorage(definition: AnyDefinition): void {
@@ -141,7 +144,10 @@ function checkVersion(definition: AnyDefinition): void {
     throw mistake('codec', 'must be that of previous');
   // The commands that a version takes over stay public.
   if (previous.authorize !== undefined && definition.authorize === undefined)
-    throw mistake('authorize', 'is missing: previous has it. Repeat it, or allow every call with () => true');
+    throw mistake(
+      'authorize',
+      'is missing: previous has it. Repeat it, or allow every call with () => true',
+    );
   if (canSplit(previous) && !canSplit(definition))
     throw mistake(
       previous.keyed === true ? 'keyed' : 'split',

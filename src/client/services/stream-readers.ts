@@ -3,6 +3,7 @@
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { onAbort } from '../../base/on-abort.ts';
 import type { OptionTable } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { aText, callRules, checkOptions } from '../core/arguments.ts';
@@ -95,7 +96,8 @@ export class StreamReaders {
     const follower = new Follower(this.#stream, wanted, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
     const release = this.#admit(follower, wanted);
-    const forget = signal && onAbort(signal, abort);
+    // A signal that is aborted already ends the follower below, when it can be released.
+    const forget = signal?.aborted ? undefined : onAbort(signal, abort);
     leaving.addEventListener('abort', abort);
     follower.onRelease = () => {
       release();
@@ -132,22 +134,6 @@ export class StreamReaders {
       if (this.#open.delete(follower)) this.#byteCount -= byteCount;
     };
   }
-}
-
-const listeners = new WeakMap<AbortSignal, Set<() => void>>();
-
-/** A signal compares each new listener with all others, so its readers share one. */
-function onAbort(signal: AbortSignal, listener: () => void): () => void {
-  const all = listeners.get(signal) ?? new Set();
-  listeners.set(signal, all.add(listener));
-  signal.addEventListener('abort', callListeners);
-  return () => {
-    if (all.delete(listener) && all.size === 0) signal.removeEventListener('abort', callListeners);
-  };
-}
-
-function callListeners(this: AbortSignal): void {
-  for (const listener of listeners.get(this) ?? []) listener();
 }
 
 /** One live query or subscription, with what it has got and its reader has not taken. */

@@ -260,7 +260,6 @@ function takeNotice(
 }
 
 export function malformedStream(cause?: unknown): KommanderError {
-  const message =
-    'the stream has data that no node sends; check any proxy in front of the node';
+  const message = 'the stream has data that no node sends; check any proxy in front of the node';
   return new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
 }

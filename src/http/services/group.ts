@@ -2,18 +2,21 @@
 // made public, whatever the token.
 
 import type { RouteGroup } from '../group.ts';
-import { type ServedServices, serveServices } from './access.ts';
+import { serveServices } from './access.ts';
 import { callAlone, serviceOperations } from './calls.ts';
 import { getOpenApi } from './openapi.ts';
 import { callPlainly } from './plain.ts';
+import { livePlainly, openOrChange, type ServedStreams, withStreams } from './streams.ts';
 
-export const serviceRoutes: RouteGroup<ServedServices> = {
+export const serviceRoutes: RouteGroup<ServedStreams> = {
   routes: {
     'POST /v1/services': { answer: callAlone, openTo: 'key-holders' },
     'POST /v1/services/{service}/{operation}': { answer: callPlainly, openTo: 'key-holders' },
     'GET /v1/openapi.json': { answer: getOpenApi, openTo: 'key-holders' },
+    'POST /v1/services/stream': { answer: openOrChange, openTo: 'key-holders' },
+    'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },
   },
   parameters: { service: '[^/]+', operation: '[^/]+' },
-  open: serveServices,
+  open: (served) => withStreams(serveServices(served)),
   operationsOf: serviceOperations,
 };

@@ -22,7 +22,7 @@ import { reasonOf } from '../../typed/commands/thrown.ts';
 import { beginnings } from '../../typed/service/pages.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields } from '../fields.ts';
-import type { HttpContext, RouteGroup } from '../group.ts';
+import type { HttpContext } from '../group.ts';
 import {
   type Admitted,
   admitCall,
@@ -30,7 +30,6 @@ import {
   methodNamed,
   type ServedService,
   type ServedServices,
-  serveServices,
   serviceNamed,
 } from './access.ts';
 import { inputIn, plainJson } from './plain.ts';
@@ -39,24 +38,19 @@ import { answerText, givenIn, queryFailed } from './running.ts';
 import { type Feeder, Stream, type StreamPort } from './stream.ts';
 import { StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
-interface ServedStreams extends ServedServices, StreamPort {
+export interface ServedStreams extends ServedServices, StreamPort {
   /** Those of `kommander/client`, by their ids. */
   readonly streams: Map<string, Stream>;
 }
 
-export const streamRoutes: RouteGroup<ServedStreams> = {
-  routes: {
-    'POST /v1/services/stream': { answer: openOrChange, openTo: 'key-holders' },
-    'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },
-  },
-  parameters: { service: '[^/]+', operation: '[^/]+' },
-  open: (served) => ({
-    ...serveServices(served),
+export function withStreams(services: ServedServices): ServedStreams {
+  return {
+    ...services,
     budget: new StreamBudget(),
-    pace: pacedTurns(served.clock, sourcesPerTurnMax),
+    pace: pacedTurns(services.clock, sourcesPerTurnMax),
     streams: new Map(),
-  }),
-};
+  };
+}
 
 /** Milliseconds for which a partition may be unavailable. Another node may reach it. */
 const timeoutMs = 5_000;
@@ -101,7 +95,7 @@ export function parseStreamRequest(body: Uint8Array): StreamRequest {
   return request;
 }
 
-async function openOrChange(state: ServedStreams, context: HttpContext): Promise<Answer> {
+export async function openOrChange(state: ServedStreams, context: HttpContext): Promise<Answer> {
   parseQuery(context.query, []);
   const body = await context.readBody(streamLimits.bodyBytesMax);
   const { stream: known, add, remove = [] } = parseStreamRequest(body);
@@ -280,7 +274,7 @@ function combined(query: Admitted | undefined, part: unknown): unknown {
   }
 }
 
-async function livePlainly(state: ServedStreams, context: HttpContext): Promise<Answer> {
+export async function livePlainly(state: ServedStreams, context: HttpContext): Promise<Answer> {
   const { caller, captured, further, query } = context;
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';

@@ -5,6 +5,7 @@ import {
   type Clock,
   isKommanderError,
   KommanderError,
+  onAbort,
   type ReadOptions,
   type WaitOptions,
 } from '../library.ts';
@@ -127,34 +128,6 @@ export async function ask<Fields, Result>(
   check(fields);
   context.closed.throwIfAborted();
   return (await context.query({ kind, ...fields }, options)) as Result;
-}
-
-/**
- * Each signal gets one real listener, because adding one takes time for every listener that the
- * signal has, and more than ten cause a warning.
- */
-const listenersOf = new WeakMap<AbortSignal, Set<() => void>>();
-
-/**
- * Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that
- * stops listening.
- */
-export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
-  if (signal?.aborted) listener();
-  if (signal === undefined || signal.aborted) return () => {};
-  const listeners = listenersOf.get(signal) ?? new Set();
-  if (!listenersOf.has(signal)) {
-    listenersOf.set(signal, listeners);
-    signal.addEventListener(
-      'abort',
-      () => {
-        for (const each of listeners) each();
-      },
-      { once: true },
-    );
-  }
-  listeners.add(listener);
-  return () => listeners.delete(listener);
 }
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */

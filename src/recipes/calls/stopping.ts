@@ -1,6 +1,7 @@
 // The clean stop of work that runs the application's code: a worker of a queue, or a schedule.
 
-import { type Context, onAbort } from './context.ts';
+import { onAbort } from '../library.ts';
+import type { Context } from './context.ts';
 import { checkPatience, type PatienceOptions } from './waiting.ts';
 
 export interface Stoppable {

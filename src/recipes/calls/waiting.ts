@@ -3,9 +3,9 @@
 // a replica. In a client they look again when the answer to one of their queries has changed.
 
 import * as v from 'valibot';
-import { isKommanderError, KommanderError } from '../library.ts';
+import { isKommanderError, KommanderError, onAbort } from '../library.ts';
 import { optionsCheck } from '../operation.ts';
-import { aborted, type Context, onAbort, pollMs, sleep, type Waiter } from './context.ts';
+import { aborted, type Context, pollMs, sleep, type Waiter } from './context.ts';
 
 /** How long a call waits. Without either option, it waits until the recipes are closed. */
 export interface PatienceOptions {

@@ -8,17 +8,9 @@
 // therefore renewed at once, and is lost only if the renewal fails or the holder calls `isHeld`
 // meanwhile.
 
-import {
-  aborted,
-  type Context,
-  ignoreFailure,
-  onAbort,
-  pollMs,
-  send,
-  sleep,
-} from '../calls/context.ts';
+import { aborted, type Context, ignoreFailure, pollMs, send, sleep } from '../calls/context.ts';
 import { checkPatience } from '../calls/waiting.ts';
-import type { Timer, WaitOptions } from '../library.ts';
+import { onAbort, type Timer, type WaitOptions } from '../library.ts';
 import { elapsedMs, type Moment, momentOf } from './moments.ts';
 import { type LeaseRequest, leaseLost, release, renew } from './table.ts';
 

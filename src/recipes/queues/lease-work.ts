@@ -2,11 +2,11 @@
 // meanwhile go into the next, so a busy worker writes once for many jobs. A job costs no timer, and
 // gets a signal of its own only if its handler asks for one.
 
-import { type Context, onAbort, send } from '../calls/context.ts';
+import { type Context, send } from '../calls/context.ts';
 import { waitFor } from '../calls/waiting.ts';
 import type { Holding, Lease } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
-import { errorText } from '../library.ts';
+import { errorText, onAbort } from '../library.ts';
 import type { Retries } from '../state.ts';
 import { type Exchange, exchange, exchangeLimits, type Grant } from './exchange.ts';
 import type { JobHandler, RunningJob } from './types.ts';

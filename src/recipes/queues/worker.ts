@@ -2,12 +2,12 @@
 // happens under one lease is in `shift.ts`. An idle worker has no lease and writes nothing.
 
 import * as v from 'valibot';
-import { ask, type Context, ignoreFailure, onAbort, send, sleep } from '../calls/context.ts';
+import { ask, type Context, ignoreFailure, send, sleep } from '../calls/context.ts';
 import { abortOf, stopPatiently } from '../calls/stopping.ts';
 import { type PatienceOptions, waitFor } from '../calls/waiting.ts';
 import { type Holding, obtain } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
-import { errorText, isKommanderError } from '../library.ts';
+import { errorText, isKommanderError, onAbort } from '../library.ts';
 import { aNumber, optionsCheck } from '../operation.ts';
 import { aRetries, exchange, type Grant, usualRetries } from './exchange.ts';
 import {

@@ -1,11 +1,11 @@
 // The caller of a schedule. Every process that has the task watches the schedule, and competes for
 // each due time with one write. The winner runs the task under a lease, and writes the outcome.
 
-import { ask, type Context, ignoreFailure, onAbort, send, sleep } from '../calls/context.ts';
+import { ask, type Context, ignoreFailure, send, sleep } from '../calls/context.ts';
 import { waitFor } from '../calls/waiting.ts';
 import { type Holding, type Lease, obtain } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
-import { errorText, isKommanderError } from '../library.ts';
+import { errorText, isKommanderError, onAbort } from '../library.ts';
 import type { Definition, ScheduleRun, ScheduleView } from '../schedule-state.ts';
 import { type DueTimes, nextStep, type SchedulePolicy } from './plan.ts';
 import { advance, answerMsMax, define, finish, look } from './table.ts';

@@ -1,12 +1,11 @@
 // The options of `kommander serve FILE`: the defaults of a development node, and what does not fit
 // a server that runs services.
 
+import { developmentId } from '../../base/node-limits.ts';
 import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
 
 /** Where a node listens that neither its options nor the list of members place. */
 export const usualListen = '127.0.0.1:8001';
-/** As `openNode` calls a node without an id, so that both can open its directory. */
-export const developmentId = 'local';
 const origin = 'the default for development';
 const clusterNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
 const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];

@@ -4,7 +4,8 @@
 // back, and a dead client does not keep the lock for ever.
 
 import { FreeKommanderError } from '../../../src/base/errors.ts';
-import { newContext, onAbort, sleep } from '../../../src/recipes/calls/context.ts';
+import { onAbort } from '../../../src/base/on-abort.ts';
+import { newContext, sleep } from '../../../src/recipes/calls/context.ts';
 import { followingLink } from '../../../src/recipes/calls/following.ts';
 import { type Lease, recipeMachine, type SharedRecipes } from '../../../src/recipes/index.ts';
 import type { WaitOptions } from '../../../src/recipes/library.ts';
