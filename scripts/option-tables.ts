@@ -101,10 +101,11 @@ export function optionTableFiles(): Map<string, string> {
         rows.set(key, { name, owners, cells });
       }
     }
-    const head = ['option', ...(sets.length > 1 ? ['of'] : []), 'meaning', 'values', 'default'];
+    const hasOwners = sets.some(({ of }) => of !== undefined);
+    const head = ['option', ...(hasOwners ? ['of'] : []), 'meaning', 'values', 'default'];
     const body = [...rows.values()].map(({ name, owners, cells }) => [
       `\`${name}\``,
-      ...(sets.length > 1 ? [owners.join(', ')] : []),
+      ...(hasOwners ? [owners.join(', ')] : []),
       ...cells.map((cell) => linkedFrom(page, cell)),
     ]);
     files.set(page, withTable(textOf(page), source, tableOf([head, ...body])));
@@ -144,7 +145,8 @@ function describe(
 
 function valuesText(row: OptionRow): string {
   if ('choices' in row) return row.choices.map(valueText).join(', ');
-  if (!('min' in row)) return expectedText(row);
+  // An error needs the example and the warning, but the page has them in the meaning.
+  if (!('min' in row)) return expectedText(row).replace(/, (?:such as|not a promise) .*/, '');
   const range =
     row.min === Number.MIN_SAFE_INTEGER
       ? 'a safe integer'

@@ -10,7 +10,7 @@ const errorFields = {
   block: ['number', 'number of the damaged block'],
   bug: [
     'string',
-    'where the program is wrong: in `apply`, in its `result`, or in an `entry` that is no command; a refusal has none',
+    'where the program is wrong: in the command (`apply`), in its `result`, or in an `entry` that is no command; a refusal has none',
   ],
   byteLength: ['number', 'bytes that were to be written'],
   bytes: ['number', 'size of what was given'],

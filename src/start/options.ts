@@ -21,8 +21,8 @@ export interface StartOptions
 /** What runs beside a node, and uses only its public methods. */
 export interface ServingOptions {
   /**
-   * Gives the node [an HTTP port](docs/build/client.md): for its services, the dashboard, probes,
-   * metrics and the command line.
+   * Opens [an HTTP port](docs/build/client.md) for services, the dashboard, probes, metrics and the
+   * command line, such as `{ listen: ':7101' }`.
    */
   readonly http?: HttpOptions | undefined;
   /**
@@ -46,14 +46,13 @@ export const servingOptionTable: OptionTable<ServingOptions> = {
 
 export interface DirectoryOptions {
   /**
-   * The directory of this node's log, snapshots and crash reports. It is created if it is missing,
-   * and one process can have it open at a time.
+   * The directory of this node's log, snapshots and crash reports. It is created if needed, and
+   * locked.
    */
   readonly data: string;
   /**
-   * A text of at least 32 characters, the same on every node, with which nodes authenticate each
-   * other and sign their messages. It does not encrypt them. A node that other machines can reach
-   * needs `secret` or `security`.
+   * The same on every node. It authenticates nodes and signs their messages, but does not encrypt
+   * them. A node that other computers can reach needs `secret` or `security`.
    */
   readonly secret?: string | undefined;
   /** Instead of `secret`: [TLS, or secrets that can be replaced](docs/operate/security.md). */

@@ -12,7 +12,7 @@ import {
 export interface MulticastOptions {
   /** Where nodes announce themselves. Default: `'239.0.0.222'`. */
   readonly group?: string;
-  /** UDP port; several processes on a machine can share it. Range: 1 to 65,535. Default: 1,900. */
+  /** UDP port; several processes on a computer can share it. Range: 1 to 65,535. Default: 1,900. */
   readonly port?: number;
   /** Nodes with another cluster name are ignored. Default: `'kommander'`. */
   readonly cluster?: string;

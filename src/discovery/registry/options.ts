@@ -43,7 +43,7 @@ export interface EtcdDiscoveryOptions extends RegistryOptions {
 
 export interface ConsulDiscoveryOptions extends RegistryOptions {
   /**
-   * The agent of this machine, or a list of agents. When one agent fails, the next is asked.
+   * The agent of this computer, or a list of agents. When one agent fails, the next is asked.
    * `user:password@` is for a proxy in front of the agent.
    */
   readonly url: string | readonly string[];

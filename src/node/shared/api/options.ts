@@ -15,34 +15,33 @@ import type { NodeListeners } from './node.ts';
 
 /** Adapters and settings of a node. Ranges and defaults are written here by `npm run generate`. */
 export interface NodeOptions {
-  /** Identifies the node: unique in the cluster, and the same after every restart. */
+  /** Unique in the cluster, and the same after every restart. */
   readonly nodeId: NodeId;
   /** The address to listen on. Port 0 takes a free port. */
   readonly listen: Endpoint;
   /**
-   * The address at which peers reach this node, if it differs from both the member list and
-   * `listen`. Peers get it with every connection, and discovery announces it. Default: the address
-   * in the member list, otherwise `listen`.
+   * The address that peers and discovery are told, if it differs from the member list and `listen`.
+   * Default: the address in the member list, otherwise `listen`.
    */
   readonly advertise?: Endpoint;
   /**
    * [All first members](docs/operate/discovery.md), including this node; the same on every node.
-   * They form the cluster as soon as all have connected. Ids are enough if `discovery` finds the
-   * endpoints. Default: the stored members, or the nodes of `staticDiscovery({ … })`.
+   * The cluster forms when all have connected. With `discovery`, ids are enough. Default: the
+   * stored members, or the nodes of `staticDiscovery({ … })`.
    */
   readonly members?: Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
   /**
-   * Instead of `members`: a node with an empty store [joins](docs/operate/members.md) the
-   * cluster that it finds at these endpoints or by `discovery`; one member is enough. `true` means
-   * discovery alone. Later starts use the endpoints only to find members that have moved.
+   * Instead of `members`: an empty node [joins](docs/operate/members.md) the cluster at these
+   * endpoints, or with `true` by `discovery` alone. Later starts use them only to find members that
+   * have moved.
    */
   readonly join?: readonly Endpoint[] | true;
-  /** The role that a joining node takes in every partition. Default: `'voter'`. */
+  /** A joining node's role in every partition. Default: `'voter'`. */
   readonly joinAs?: MemberRole;
   /**
-   * Instead of `members`: if `join` and `discovery` lead to no cluster, this many empty nodes [form
-   * one](docs/internals/cluster.md#forming-without-a-list), and further nodes join. The same on all
-   * of them; 0 means never. Range: 0 to 1,024. Default: 0.
+   * Instead of `members`: if no cluster is found, this many empty nodes [form
+   * one](docs/internals/cluster.md#forming-without-a-list). The same on all; 0 means never. Range:
+   * 0 to 1,024. Default: 0.
    */
   readonly bootstrapExpect?: number;
   /**
@@ -51,33 +50,31 @@ export interface NodeOptions {
    */
   readonly joinTimeoutMs?: number;
   /**
-   * The number of application partitions that the cluster begins with; the same on every node, also
-   * after splits. A node that joins or restarts need not be told. With `bootstrapExpect` it counts
-   * only for a new cluster. Each of the `machines` that can be split begins with this number too.
-   * Range: 1 to 65,535. Default: 1.
+   * How many partitions a new cluster begins with, for `stateMachine` and each of the `machines`
+   * that can be split. The same on every node, also after splits; one that joins or restarts may
+   * omit it. Range: 1 to 65,535. Default: 1.
    */
   readonly partitions?: number;
   /**
-   * Which part of a key decides its partition: all of it, or the text before its last `/`. The same
-   * on every first member; a cluster keeps it for ever. Default: that of the cluster, or `'key'`.
+   * Whether the whole key decides its partition, or the text before its last `/`. The same on every
+   * first member, and fixed for good. Default: that of the cluster, or `'key'`.
    */
   readonly keyRouting?: KeyRouting;
   /**
    * [Voters of each partition](docs/operate/partitions.md#place-and-balance); 0 means all nodes.
-   * The option counts until the cluster has a factor, which `setBalance` changes. Range: 0 to
-   * 1,024. Default: 0.
+   * Once the cluster has a factor, only `setBalance` changes it. Range: 0 to 1,024. Default: 0.
    */
   readonly replicationFactor?: number;
   /**
-   * Whether the cluster spreads its replicas and leaders. The option counts until the cluster has a
-   * setting, which `setBalance` changes. Default: only with a `replicationFactor`.
+   * Whether the cluster spreads replicas and leaders. Once it has a setting, only `setBalance`
+   * changes it. Default: only with a `replicationFactor`.
    */
   readonly balance?: boolean;
-  /** The zone of this node. The replicas of a partition are placed in different zones. */
+  /** The replicas of a partition are placed in different zones. */
   readonly zone?: string;
   /**
-   * A name for the computer of this node. Nodes on one host never get replicas of the same
-   * partition. It switches the balancer on.
+   * Names this node's computer, and switches the balancer on. Nodes on one host never share a
+   * partition.
    */
   readonly host?: string;
   /** What the placement of a partition may ask of this node. */
@@ -91,46 +88,39 @@ export interface NodeOptions {
    * or `join` has addresses.
    */
   readonly discovery?: Discovery;
-  /** Creates the state machine of a partition (1 … n). Without it, only the log is replicated. */
+  /** Low level: creates the state machine of a partition by its id. Prefer `machines`. */
   readonly stateMachine?: MachineFactory;
   /**
-   * [State machines by name](docs/operate/partitions.md#several-machines), such as
-   * `{ shows, recipes }`: up to 64 typed machines, or functions like `stateMachine`. Each gets
-   * partitions and keys of its own. The cluster stores its state under the name.
+   * [Services or other machines by name](docs/operate/partitions.md#several-machines), such as `{
+   * shows, recipes }`. Each gets its own partitions, and its state is stored under the name.
    */
   readonly machines?: Readonly<Record<string, MachineFactory>>;
   /**
-   * A name of `machines` gets its partitions with the first call to its machine, and not when the
-   * node starts. Until then the cluster stays as it is, and keeps its way back. Default: `false`.
+   * Each of the `machines` gets its partitions only at its first call. Until then the cluster keeps
+   * its way back. Default: `false`.
    */
   readonly machinesOnDemand?: boolean;
   /**
-   * Runs log, network and elections in a [thread of their own](docs/build/worker-thread.md), so
-   * that the node keeps leading while the application computes. Default: `false`.
+   * Runs log, network and elections in [their own thread](docs/build/worker-thread.md), so that the
+   * node keeps leading while the application computes. Default: `false`.
    */
   readonly worker?: boolean;
   /** Time and timers. Default: `systemClock`. */
   readonly clock?: Clock;
-  /**
-   * Seed of this node's random numbers (election timeouts). Range: a safe integer. Default: random.
-   */
+  /** Seed of the random election timeouts. Range: a safe integer. Default: random. */
   readonly seed?: number;
   /** Receives structured [log events](docs/reference/api.md#logger). */
   readonly logger?: Observer;
-  /**
-   * [Event](docs/reference/api.md#events) listeners that are active before anything is restored.
-   */
+  /** [Event](docs/reference/api.md#events) listeners that are active from the start. */
   readonly listeners?: NodeListeners;
   /**
-   * The directory for the [crash reports](docs/reference/api.md#crash-reports) of replicas that
-   * stop on a broken rule. It is created when needed, and keeps the 16 newest reports. A node
-   * also notes there in which entry it [hangs](docs/operate/troubleshooting.md#skip-an-entry).
+   * Keeps the 16 newest [crash reports](docs/reference/api.md#crash-reports), and names the entry
+   * in which a node [hangs](docs/operate/troubleshooting.md#skip-an-entry).
    */
   readonly evidenceDirectory?: string;
   /**
-   * The directory for [states in SQLite](docs/build/large-state.md), which belong to this node's
-   * log. It is created when needed. With a log in memory it may be left out, and the databases are
-   * temporary. Default with `data`: the folder `state` in that directory.
+   * Keeps the [states in SQLite](docs/build/large-state.md), which belong to this node's log. With
+   * a log in memory and no directory, they are temporary.
    */
   readonly stateDirectory?: string;
 
@@ -139,8 +129,8 @@ export interface NodeOptions {
   /** Ticks between heartbeats. Range: 1 to 1,000. Default: 1. */
   readonly heartbeatTicks?: number;
   /**
-   * Ticks without a leader before an election; a random addition makes the wait up to twice as
-   * long. Range: 3 to 10,000, and at least 3 × `heartbeatTicks`. Default: 20.
+   * Ticks without a leader before an election, and at random up to twice as many. Range: 3 to
+   * 10,000, and at least 3 × `heartbeatTicks`. Default: 20.
    */
   readonly electionTicks?: number;
   /**
@@ -149,13 +139,13 @@ export interface NodeOptions {
    */
   readonly electionPriority?: number;
   /**
-   * Bytes of one entry's data. The transport must support it: gRPC takes up to its `frameBytesMax`
-   * minus 64 KiB. Range: 1 to 16 MiB. Default: 1,028 KiB.
+   * Bytes of one entry's data. gRPC takes up to its `frameBytesMax` minus 64 KiB. Range: 1 to 16
+   * MiB. Default: 1,028 KiB.
    */
   readonly entryBytesMax?: number;
   /**
-   * Bytes of entries in one append message, and in one `replicate` of several entries. The
-   * transport must support it. Range: 1 KiB to 16 MiB. Default: 1 MiB.
+   * Bytes of entries in one append message or `replicate`. The transport must support it. Range: 1
+   * KiB to 16 MiB. Default: 1 MiB.
    */
   readonly appendBytesMax?: number;
   /** Unacknowledged append messages to one follower. Range: 1 to 10,000. Default: 64. */
@@ -171,8 +161,8 @@ export interface NodeOptions {
    */
   readonly uncommittedBytesMax?: number;
   /**
-   * Entries of unfinished writes in one partition. The same number of reads may wait, and of calls
-   * that wait for a leader. Beyond that: `QUEUE_FULL`. Range: 1 to 10,000,000. Default: 65,536.
+   * Entries of unfinished writes in one partition; also waiting reads, and calls that wait for a
+   * leader. Beyond it: `QUEUE_FULL`. Range: 1 to 10,000,000. Default: 65,536.
    */
   readonly queuedEntriesMax?: number;
   /**
@@ -190,9 +180,9 @@ export interface NodeOptions {
    */
   readonly sessionMs?: number;
   /**
-   * Idempotency keys in a partition above which its leader refuses new ones. `retry: true` has
-   * [room of its own](docs/internals/sessions-and-feeds.md#room). Each takes about 550 bytes of
-   * heap on every replica. Range: 1 to 1,000,000. Default: 1,000,000.
+   * Idempotency keys in a partition, each about 550 bytes of heap on every replica. `retry: true`
+   * has [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000.
+   * Default: 1,000,000.
    */
   readonly sessionsMax?: number;
   /**
@@ -202,8 +192,7 @@ export interface NodeOptions {
   readonly holdGeneration?: number;
   /**
    * Keeps machines from [switching](docs/build/versions.md#keep-the-way-back) beyond a version,
-   * such as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine` for that option's
-   * machine.
+   * such as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine`.
    */
   readonly holdVersions?: Readonly<Record<string, number>>;
   /**
@@ -212,21 +201,17 @@ export interface NodeOptions {
    */
   readonly trailingEntries?: number;
   /**
-   * Bytes of log kept below a checkpoint; the stricter of this and `trailingEntries` counts. Range:
-   * 0 to 1 TiB. Default: `checkpointBytes`, or 64 MiB if that is 0; no limit if `trailingEntries`
-   * is set.
+   * As `trailingEntries`, in bytes; the stricter one counts. Range: 0 to 1 TiB. Default:
+   * `checkpointBytes`, or 64 MiB if that is 0; no limit if `trailingEntries` is set.
    */
   readonly trailingBytes?: number;
-  /** Snapshots that this node sends at a time; others wait. Range: 1 to 1,000. Default: 4. */
+  /** Snapshots that this node sends at a time. Range: 1 to 1,000. Default: 4. */
   readonly snapshotSendsMax?: number;
-  /**
-   * Bytes of snapshots that this node sends per second, in total. Range: 64 KiB to 1 TiB. Default:
-   * 64 MiB.
-   */
+  /** For all snapshots that this node sends. Range: 64 KiB to 1 TiB. Default: 64 MiB. */
   readonly snapshotBytesPerSecond?: number;
   /**
-   * Which node sends the snapshots of the partitions that this node leads: this one, or another
-   * member that has the same bytes. Default: `'leader'`.
+   * Whether this node, as a leader, sends snapshots itself or asks a member with the same bytes.
+   * Default: `'leader'`.
    */
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
@@ -235,32 +220,27 @@ export interface NodeOptions {
    * larger; 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
-  /**
-   * As `checkpointBytes`, in entries; 0 means no limit in entries. Range: 0 to 1,000,000,000.
-   * Default: 250,000.
-   */
+  /** As `checkpointBytes`, in entries. Range: 0 to 1,000,000,000. Default: 250,000. */
   readonly checkpointEntries?: number;
   /**
-   * How far a checkpoint compacts a partition without a state machine: as far as every member has
-   * stored the log, or like any other partition, so that a member which is further behind loses
-   * entries. Default: `'slowest'`.
+   * Whether a partition without a state machine keeps the log that its slowest member lacks, or is
+   * compacted at each checkpoint, so that such a member loses entries. Default: `'slowest'`.
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
-   * Whether writes that may add data are refused when this node's
-   * [memory](docs/operate/disks-and-memory.md#memory) is nearly full, and a state that does not fit
-   * is not restored. Unless `true` is given, a steady level that the writes have not caused is
-   * tolerated. Default: `true`.
+   * Refuses to add data, or to restore a state, when
+   * [memory](docs/operate/disks-and-memory.md#memory) is nearly full. Unless `true` is given, it
+   * tolerates a steady level that writes have not caused. Default: `true`.
    */
   readonly memoryGuard?: boolean;
   /**
-   * Resident memory that this process may use, if that is less than its container or machine has;
-   * 0: no such limit. Range: 0 to 1 TiB. Default: 0.
+   * Resident memory that this process may use, if less than its container or computer has; 0: no
+   * limit. Range: 0 to 1 TiB. Default: 0.
    */
   readonly memoryBytesMax?: number;
   /**
-   * Writes that add data are refused while the states on this node have this many bytes; 0: no
-   * quota. Range: 0 to 1 TiB. Default: 0.
+   * Bytes of state on this node at which writes that add data are refused; 0: no quota. Range: 0 to
+   * 1 TiB. Default: 0.
    */
   readonly quotaBytes?: number;
   /**
@@ -269,8 +249,8 @@ export interface NodeOptions {
    */
   readonly backup?: BackupOptions | undefined;
   /**
-   * For tests: a `MemoryGauge`, whose `read` gets the `MemoryNeeds` and returns a `MemoryReading`.
-   * Default: that of the process; none with a `clock`.
+   * For tests: replaces the measurement of memory. Default: that of the process; none with a
+   * `clock`.
    */
   readonly memoryGauge?: MemoryGauge;
   /**
