@@ -13,7 +13,7 @@ import { beforeBatch, unbatchedMs } from './batching.ts';
 import { callServers } from './calling.ts';
 import { tokenOf, withToken } from './credentials.ts';
 import { stopwatch } from './runtime.ts';
-import { forgetRange, type KnownRange, rangeOf, ranked } from './servers.ts';
+import { forgetRange, type KnownRange, rangeOf, ranked, type Server } from './servers.ts';
 import { inSession, operationOf, type Write, type Writer, writeAlone } from './sessions.ts';
 
 /** Characters of the keys and values of a group, so that a batch has room for it. */
@@ -36,7 +36,9 @@ export function writeInGroup(writer: Writer, write: Write, limits: Limits): Prom
   const token = tokenOf(writer);
   if (typeof token === 'object')
     return withToken(writer, token, limits, (own, rest) => writeInGroup(own, write, rest));
-  const group = groupFor(writer, range, { key, token, limits, chars });
+  const group =
+    groupWithRoom<Group>(range, { token, limits, chars }) ??
+    newGroup(writer, { range, limits, token, members: [], chars: 0 }, key);
   group.chars += chars;
   return new Promise((resolve, reject) => {
     group.members.push(new Member(write, operation, resolve, reject));
@@ -64,54 +66,62 @@ class Member {
   }
 }
 
-/** Calls that are to be sent as one. */
-export interface Gathered<Member> {
-  /** Those of the first write. The others have the same signal and token. */
+/** What the calls of a group have in common, and the characters that they take. */
+interface Terms {
+  /** Those of the first call. The others have the same signal and token. */
   readonly limits: Limits;
   readonly token: string | undefined;
-  readonly members: Member[];
   chars: number;
 }
 
-interface Group extends Gathered<Member> {
-  readonly range: KnownRange;
+/** Calls for one range that are to be sent as one. */
+export interface Gathered<Range, Member> extends Terms {
+  readonly range: Range;
+  readonly members: Member[];
 }
 
-/** Whether a further call is like those of a group, and fits into it. */
-export function hasRoom(
-  open: Gathered<unknown>,
-  { token, limits, chars }: Omit<Gathered<unknown>, 'members'>,
-): boolean {
-  return (
+type Group = Gathered<KnownRange, Member>;
+
+/** The groups that still take calls. A range belongs to one client, and to one kind of call. */
+const openGroups = new WeakMap<object, Gathered<object, unknown>>();
+
+/** The open group of a range, if a further call is like those in it, and fits. */
+export function groupWithRoom<Group extends Gathered<object, unknown>>(
+  range: Group['range'],
+  { token, limits, chars }: Terms,
+): Group | undefined {
+  const open = openGroups.get(range) as Group | undefined;
+  const hasRoom =
+    open !== undefined &&
     open.token === token &&
     open.limits.signal === limits.signal &&
     Math.abs(open.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
     open.members.length < batchLimits.operationsMax &&
-    open.chars + chars <= groupCharsMax
-  );
+    open.chars + chars <= groupCharsMax;
+  return hasRoom ? open : undefined;
 }
 
-/** The groups that still take writes. A range belongs to one client. */
-const openGroups = new WeakMap<KnownRange, Group>();
-
-function groupFor(
-  writer: Writer,
-  range: KnownRange,
-  { key, token, limits, chars }: Omit<Gathered<unknown>, 'members'> & { readonly key: string },
+/** Lets `group` take calls until the next batch leaves for the first of `servers`. */
+export function openGroup<Group extends Gathered<object, unknown>>(
+  group: Group,
+  servers: readonly Server[],
+  send: () => Promise<void>,
 ): Group {
-  const open = openGroups.get(range);
-  if (open !== undefined && hasRoom(open, { token, limits, chars })) return open;
-  const group: Group = { range, limits, token, members: [], chars: 0 };
-  openGroups.set(range, group);
-  const server = must(ranked(writer.servers, key)[0], 'a client has a server');
-  beforeBatch(server, () => void sendGroup(writer, group));
+  openGroups.set(group.range, group);
+  beforeBatch(must(servers[0], 'a client has a server'), () => {
+    if (openGroups.get(group.range) === group) openGroups.delete(group.range);
+    void send();
+  });
   return group;
+}
+
+function newGroup(writer: Writer, group: Group, key: string): Group {
+  return openGroup(group, ranked(writer.servers, key), () => sendGroup(writer, group));
 }
 
 /** Never rejects. */
 async function sendGroup(shared: Writer, group: Group): Promise<void> {
   const { range, limits, token, members } = group;
-  if (openGroups.get(range) === group) openGroups.delete(range);
   const writer = token === shared.token ? shared : { ...shared, token };
   const elapsedMs = stopwatch();
   try {

@@ -2,12 +2,16 @@
 // session, which the partition takes as one list. The rules are those of `core/grouping.ts`, but
 // the client only guesses the range, so the node leaves out what it cannot write there.
 
-import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { beforeBatch } from '../core/batching.ts';
 import { callServers } from '../core/calling.ts';
 import { tokenOf, withToken } from '../core/credentials.ts';
-import { type Gathered, groupCharsMax, hasRoom, type Limits } from '../core/grouping.ts';
+import {
+  type Gathered,
+  groupCharsMax,
+  groupWithRoom,
+  type Limits,
+  openGroup,
+} from '../core/grouping.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { rankedFor } from '../core/servers.ts';
 import { inSession } from '../core/sessions.ts';
@@ -32,12 +36,7 @@ class Member {
   }
 }
 
-interface Group extends Gathered<Member> {
-  readonly range: ServiceRange;
-}
-
-/** The groups that still take commands. A range belongs to one client. */
-const openGroups = new WeakMap<ServiceRange, Group>();
+type Group = Gathered<ServiceRange, Member>;
 
 /** Makes a call, together with others if it can. */
 export function callInGroup(remote: Remote, call: ServiceCall, limits: Limits): Promise<Ending> {
@@ -55,26 +54,21 @@ export function callInGroup(remote: Remote, call: ServiceCall, limits: Limits): 
     return withToken(writer, token, limits, (own, rest) =>
       callInGroup({ ...remote, writer: own }, call, rest),
     );
-  const open = openGroups.get(range);
   const group =
-    open !== undefined && hasRoom(open, { token, limits, chars })
-      ? open
-      : newGroup(remote, { range, limits, token, members: [], chars: 0 });
+    groupWithRoom<Group>(range, { token, limits, chars }) ??
+    newGroup(remote, { range, limits, token, members: [], chars: 0 });
   group.chars += chars;
   return new Promise((resolve) => group.members.push(new Member(call, resolve)));
 }
 
 function newGroup(remote: Remote, group: Group): Group {
-  openGroups.set(group.range, group);
-  const [server] = rankedFor(remote.writer.servers, group.range.leader);
-  beforeBatch(must(server, 'a client has a server'), () => void sendGroup(remote, group));
-  return group;
+  const servers = rankedFor(remote.writer.servers, group.range.leader);
+  return openGroup(group, servers, () => sendGroup(remote, group));
 }
 
 /** Never rejects. */
 async function sendGroup(shared: Remote, group: Group): Promise<void> {
   const { range, limits, token, members } = group;
-  if (openGroups.get(range) === group) openGroups.delete(range);
   // The token says who the caller is, and a function may give another one by now.
   const remote =
     token === shared.writer.token ? shared : { ...shared, writer: { ...shared.writer, token } };
