@@ -2,7 +2,7 @@
 
 import type { Codec, CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import type { CommandContext, Operation } from './commands/operations.ts';
+import type { CommandContext, Operation, QueryContext } from './commands/operations.ts';
 import type { Health } from './health.ts';
 
 /** The position of a command in the log. It is the same on every replica. */
@@ -141,11 +141,8 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly accepts?: (command: unknown) => boolean;
   readonly frees?: (command: unknown) => boolean;
   readonly codec?: Codec<unknown>;
-  /**
-   * Only with `builtIn`: what a replica reports, in whichever version it is. After undefined, it is
-   * asked again only when its state has changed.
-   */
-  _health?(state: object, nowMs: number): Health | undefined;
+  /** With `builtIn`, the newest one gets the state of any version. */
+  health?(state: object, context: QueryContext): Health | undefined;
   readonly apply?: (
     state: object,
     command: unknown,

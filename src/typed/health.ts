@@ -1,21 +1,69 @@
 // What a machine reports of the work in its state. A node asks each of its replicas, in the way in
 // which it watches consumers and timers, and adds the answers to its findings and metrics.
 
+import { reasonOf } from './commands/thrown.ts';
+
+/** What the option `health` of a service returns. */
 export interface Health {
-  /** Read-only tokens see them, so they must not quote the state's values. */
+  /** Up to 64. Read-only tokens see them, so they must not quote the state's values. */
   readonly findings: readonly MachineFinding[];
-  /** The machine bounds their number. They are not sent to other nodes. */
+  /** Up to 1,000. */
   readonly gauges?: readonly Gauge[] | undefined;
 }
 
-/** A `Finding`, to which the node adds the partition. It leaves out an unknown cause. */
+/** A `Finding`, to which the node adds the partition. */
 export interface MachineFinding {
-  readonly cause: string;
+  /** Default, also for a cause that the node does not know: `service-unhealthy`. */
+  readonly cause?: string | undefined;
   readonly severity: 'critical' | 'warning' | 'info';
   readonly summary: string;
+  /** Up to 64 lines. */
   readonly evidence: readonly string[];
   readonly nextStep: string;
 }
 
-/** `metric` is the name of a row of the node's table, without `kommander.`. */
-export type Gauge = readonly [metric: string, value: number, ...labelValues: string[]];
+/**
+ * The metric `kommander.service.gauge` has the sum over a node's replicas, with the name and further
+ * texts as its label. The machines that come with Kommander name metrics of their own.
+ */
+export type Gauge = readonly [name: string, value: number, ...labelValues: string[]];
+
+export const healthLimits = { listMax: 64, gaugesMax: 1_000 } as const;
+
+/** The answer of `health` as other nodes can read it, or else a finding about `health` itself. */
+export function checkedHealth(ask: () => Health | undefined): Health | undefined {
+  try {
+    const health = ask();
+    if (health === undefined) return undefined;
+    const { findings, gauges = [] } = health;
+    if (!findings.every(isFinding) || !gauges.every(isGauge))
+      throw new TypeError('its answer does not have the type Health');
+    const { listMax, gaugesMax } = healthLimits;
+    return {
+      findings: findings.slice(0, listMax).map((each) => ({
+        cause: each.cause ?? '',
+        severity: each.severity,
+        summary: each.summary.toWellFormed(),
+        evidence: each.evidence.slice(0, listMax).map((line) => line.toWellFormed()),
+        nextStep: each.nextStep.toWellFormed(),
+      })),
+      gauges: gauges.slice(0, gaugesMax),
+    };
+  } catch (error) {
+    const summary = 'the function health of a service has failed';
+    const evidence = [reasonOf(error).toWellFormed()];
+    const nextStep = 'Correct it. That needs no new version, because it changes nothing.';
+    return { findings: [{ cause: '', severity: 'warning', summary, evidence, nextStep }] };
+  }
+}
+
+function isFinding({ cause = '', severity, summary, evidence, nextStep }: MachineFinding): boolean {
+  return (
+    ['critical', 'warning', 'info'].includes(severity) &&
+    [cause, summary, nextStep, ...evidence].every((text) => typeof text === 'string')
+  );
+}
+
+function isGauge([name, value, ...labels]: Gauge): boolean {
+  return Number.isFinite(value) && [name, ...labels].every((text) => typeof text === 'string');
+}

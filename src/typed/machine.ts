@@ -225,7 +225,7 @@ function agendaOf(replica: Replica): Agenda {
     newestVersion: versions.newest.number,
     isOnDemand: isOnDemand(versions, header.version),
     isBuiltIn: versions.newest.definition.builtIn === true,
-    ...(versions.newest.definition._health && { hasHealth: true }),
+    ...(versions.newest.definition.health && { hasHealth: true }),
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),

@@ -48,7 +48,7 @@ const definitionTable: OptionTable<AnyDefinition> = {
   migrateTimer: aFunction,
   switchOnDemand: aFlag,
   builtIn: aFlag,
-  _health: aFunction,
+  health: aFunction,
   check: aFunction,
   accepts: aFunction,
   frees: aFunction,
@@ -98,6 +98,8 @@ function checkKind(definition: AnyDefinition): void {
   for (const name of ['name', 'events', 'journal', 'publicEvents', 'authorize'] as const)
     if (definition[name] !== undefined && commands === undefined)
       throw mistake(name, 'needs commands');
+  if (definition.health !== undefined && commands === undefined)
+    throw mistake('health', 'needs commands');
   const unknown = events && definition.publicEvents?.find((name) => !Object.hasOwn(events, name));
   if (unknown !== undefined) throw mistake('publicEvents', `has "${unknown}", which events lacks`);
   const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);

@@ -3,7 +3,7 @@
 
 import { harmless } from '../../base/shown-json.ts';
 import { durationText } from '../../base/wording.ts';
-import type { MachineFinding } from '../../typed/health.ts';
+import type { Health } from '../../index.ts';
 import type { QueueStatus } from '../queues/types.ts';
 import type { ScheduleStatus } from '../schedules/schedule.ts';
 import { byText, firstOf } from '../watching/lists.ts';
@@ -14,6 +14,8 @@ import {
   troubleMarks,
   waitMsOf,
 } from '../watching/troubles.ts';
+
+type MachineFinding = Health['findings'][number];
 
 export function queueFindings(queues: readonly QueueStatus[], nowMs: number): MachineFinding[] {
   const waiting = (queue: QueueStatus): string =>

@@ -1,7 +1,7 @@
 // The findings and gauges of the recipes, for which a node asks each replica. The work grows with
 // the queues and schedules, not with the jobs.
 
-import type { Gauge, Health } from '../../typed/health.ts';
+import type { Health } from '../../index.ts';
 import { noteReady } from '../jobs/ages.ts';
 import { jobStates } from '../queues/control.ts';
 import type { QueueStatus } from '../queues/types.ts';
@@ -11,6 +11,8 @@ import { queueNames, queueStatus } from '../watching/lists.ts';
 import { schedulesIn } from '../watching/overview.ts';
 import { lateMsOf, scheduleStateOf, waitMsOf } from '../watching/troubles.ts';
 import { fullnessFindings, queueFindings, scheduleFindings } from './findings.ts';
+
+type Gauge = NonNullable<Health['gauges']>[number];
 
 /**
  * So many queues have series of their own, and the others share one. A queue keeps its series until

@@ -180,8 +180,7 @@ function laterVersion(
       ...(version >= 3 && { push }),
     },
     ...(version >= 3 && { name: '_recipes' }),
-    // The public type of a definition does not offer this field.
-    ...({ _health: healthOf } as object),
+    health: (state, { timeMs }) => healthOf(state, timeMs),
   }) as unknown as RecipeMachine;
 }
 

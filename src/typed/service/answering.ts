@@ -7,7 +7,7 @@ import type { Operation } from '../commands/operations.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
 import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
-import type { Health } from '../health.ts';
+import { checkedHealth, type Health } from '../health.ts';
 import type { Answer } from '../instance.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
@@ -69,9 +69,12 @@ export interface Troubles {
 function troublesOf(replica: Replica, given: unknown): Troubles {
   const { store, versions, failedTimers } = replica;
   const nowMs = Number(given) || 0;
-  const health = versions.newest.definition._health?.(store.state, nowMs);
   const version = versionAt(versions, store.header.version || versions.newest.number);
   const first = store.timers.first();
+  const { definition } = versions.newest.definition.builtIn ? versions.newest : version;
+  const context = { timeMs: nowMs };
+  const read = (): Health | undefined => definition.health?.(store.state, context);
+  const health = definition.health && checkedHealth(() => store.reading(context, read));
   return {
     backlogs: backlogsOf(store, version),
     failedTimer: failedTimers.last,

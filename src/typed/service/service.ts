@@ -11,6 +11,7 @@ import type {
   QueryContext,
 } from '../commands/operations.ts';
 import type { CommandEntry, JournalBounds, PublicCall, SharedDefinition } from '../definition.ts';
+import type { Health } from '../health.ts';
 
 export type { GivenOf, RefusalOf, ResultOf };
 
@@ -43,6 +44,12 @@ export interface ServiceDefinition<
   readonly events?: Events & EventSchemas;
   /** How long subscribers can read events and refusals. */
   readonly journal?: JournalBounds;
+  /**
+   * The findings and gauges of one partition, for `node.explain()` and the metrics. Each replica is
+   * asked about once a second, so it must be quick, and change nothing. After undefined, a replica is
+   * asked again only when its state has changed.
+   */
+  readonly health?: (state: NoInfer<State>, context: QueryContext) => Health | undefined;
   /** The events to which callers of the HTTP port may subscribe. Default: none. */
   readonly publicEvents?: readonly Public[] & readonly (keyof EventData<NoInfer<Events>>)[];
   /**

@@ -1,16 +1,16 @@
 // The findings that machines report of themselves (`typed/health.ts`), and their format.
 
 import { type Codec, choice, list, record, text } from '../../../base/codec.ts';
-import type { Health, MachineFinding } from '../../../typed/health.ts';
+import { type Health, healthLimits, type MachineFinding } from '../../../typed/health.ts';
 import { type Finding, findingCauses } from '../../shared/index.ts';
 import type { ServiceReport } from './facts.ts';
 import { about } from './partition-rules.ts';
 
-const listMax = 64;
+const { listMax } = healthLimits;
 
 export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   findings: list(
-    record<MachineFinding>({
+    record<MachineFinding & { readonly cause: string }>({
       cause: text,
       severity: choice(['critical', 'warning', 'info']),
       summary: text,
@@ -22,8 +22,8 @@ export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
 });
 
 export function healthFindings({ partitionId, health }: ServiceReport): Finding[] {
-  return (health?.findings ?? []).flatMap((finding) => {
-    const cause = findingCauses.find((each) => each === finding.cause);
-    return cause === undefined ? [] : { ...finding, cause, ...about([partitionId]) };
+  return (health?.findings ?? []).map((finding) => {
+    const cause = findingCauses.find((each) => each === finding.cause) ?? 'service-unhealthy';
+    return { ...finding, cause, ...about([partitionId]) };
   });
 }

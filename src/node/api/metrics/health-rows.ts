@@ -1,6 +1,7 @@
 // The metrics whose values machines report of themselves (`typed/health.ts`). They cover the
 // replicas on this node, as of the last look.
 
+import type { Gauge } from '../../../typed/health.ts';
 import { serviceReports } from '../diagnosis/service-report.ts';
 import type { Api } from '../state/context.ts';
 
@@ -15,6 +16,8 @@ interface HealthRow extends Described {
   readonly kind: 'gauge';
   readonly measure: (facts: { readonly api: Api }) => [number, ...string[]][];
 }
+
+const otherGauges = 'service.gauge';
 
 export const healthRows: readonly HealthRow[] = [
   rowOf('messages', sum, {
@@ -63,7 +66,29 @@ export const healthRows: readonly HealthRow[] = [
     description: 'Callers that are holding a lock, or waiting for one.',
     labels: ['state'],
   }),
+  rowOf('workflow.runs', sum, {
+    unit: '{run}',
+    description: 'The runs that are kept, by their status, for up to 100 workflows.',
+    labels: ['workflow', 'status'],
+  }),
+  rowOf('workflow.delay', Math.max, {
+    unit: 's',
+    description: 'How long the first ready run has waited for a worker.',
+    labels: ['workflow'],
+  }),
+  rowOf(otherGauges, sum, {
+    unit: '{value}',
+    description: 'What the option `health` of a service reports.',
+    labels: ['name'],
+  }),
 ];
+
+/** A gauge that has no row, or not its labels, goes into the row for all others. */
+function placed(gauge: Gauge): Gauge {
+  const [name, value, ...labels] = gauge;
+  const row = healthRows.find((each) => each.name === `kommander.${name}`);
+  return row?.labels.length === labels.length + 1 ? gauge : [otherGauges, value, [name, ...labels].join('.')];
+}
 
 /** @param join makes one value of those of a machine's partitions */
 function rowOf(
@@ -79,7 +104,7 @@ function rowOf(
     measure({ api }) {
       const series = new Map<string, [number, ...string[]]>();
       for (const { machine, health } of serviceReports(api))
-        for (const [name, value, ...given] of health?.gauges ?? []) {
+        for (const [name, value, ...given] of health?.gauges?.map(placed) ?? []) {
           if (name !== metric) continue;
           const labels = [machine, ...given.map((label) => label.toWellFormed())];
           const key = JSON.stringify(labels);
