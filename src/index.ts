@@ -2,6 +2,7 @@
 // that nobody loads what nobody uses. Nothing inside `src/` imports this file except the server and
 // the recipes.
 
+export { guardCommands } from './base/command-guards.ts';
 export type { ErrorDetailsOf } from './base/error-details.ts';
 export {
   type ErrorCode,
@@ -180,5 +181,6 @@ export {
 export { type Schema, unchecked } from './typed/commands/schema.ts';
 export type { CommandEntry, JournalBounds, PublicCall } from './typed/definition.ts';
 // oxlint-disable-next-line typescript/no-deprecated -- Only one of its overloads is.
+export type { Health } from './typed/health.ts';
 export { defineMachine, type TypedMachine } from './typed/machine.ts';
 export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';

@@ -1,6 +1,7 @@
 // `client.service`: an object that has a method for any name, because the client has only the types
 // of a service. The node tells whether a name is a command, a query or neither.
 
+import { passGuards } from '../../base/command-guards.ts';
 import { invalidArgument, invalidOption, isKommanderError } from '../../base/errors.ts';
 import { aFlag, type OptionTable } from '../../base/option-table.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -78,6 +79,9 @@ async function call(
   const waitForMessages = options?.waitForMessages || undefined;
   if (sequence !== undefined && idempotencyKey === undefined)
     throw invalidOption('sequence', 'needs idempotencyKey');
+  const isCommand = (): boolean => remote.routes.names.get(name)?.isQuery === false;
+  const isKnown = isCommand();
+  if (isKnown) passGuards(name);
   const packed = { name, input: packInput(given), hash: remote.routes.hashOf(name, given) };
   const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
     (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined
@@ -89,6 +93,7 @@ async function call(
           limits,
         ),
   );
+  if (!isKnown && isCommand()) passGuards(name);
   if (ending.error !== undefined) throw ending.error;
   return ending.value;
 }

@@ -1,6 +1,7 @@
 // Calls a command of a service. The usual call goes straight to the writes that its partition
 // gathers; any other first waits for its schema, its partition or its version.
 
+import { passGuards } from '../../../base/command-guards.ts';
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidArgument, isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
@@ -39,6 +40,11 @@ export function commandCaller(
   const { direct } = access.owner;
   const untimed = endingOf(method, undefined);
   return (given, options) => {
+    try {
+      passGuards(method.name);
+    } catch (error) {
+      return Promise.reject(asError(error));
+    }
     const startMs = counter.begin();
     if (options !== undefined || direct === undefined)
       return counter.counted(startMs, write(method, given, options));

@@ -1,0 +1,21 @@
+// Lets a program forbid the commands of services where they would be a mistake, such as in work that
+// may be repeated. Nodes and clients both ask here.
+
+const guards = new Set<(command: string) => void>();
+
+/**
+ * Has `guard` called in the caller's context whenever this thread calls a command of a service. The
+ * call rejects with what it throws. A client knows only from the first answer that a name is a
+ * command, so that one call has run by then.
+ *
+ * @returns what removes the guard
+ */
+export function guardCommands(guard: (command: string) => void): () => void {
+  guards.add(guard);
+  return () => void guards.delete(guard);
+}
+
+/** Throws what a guard throws. */
+export function passGuards(command: string): void {
+  if (guards.size > 0) for (const guard of guards) guard(command);
+}
