@@ -321,3 +321,18 @@ test('a worker keeps to its concurrency, and runs are listed in pages', async ()
     20,
   );
 });
+
+test('failed runs, and runs that no worker takes, are findings and metrics', async () => {
+  const node = cluster.node();
+  const id = await flows.start('gone');
+  await cluster.advance(61_000);
+  const { findings } = await node.explain();
+  const summaries = (cause: string): string[] =>
+    findings.filter((each) => each.cause === cause).map(({ summary }) => summary);
+  assert.deepEqual(summaries('runs-stranded'), ['the workflow "gone" has runs that no worker takes']);
+  assert.match(summaries('runs-failed')[0] ?? '', /has runs that have failed/);
+  const { points = [] } = node.metrics().find(({ name }) => name === 'kommander.workflow.runs') ?? {};
+  assert.match(JSON.stringify(points), /"gone"/);
+  await flows.cancel('gone', id);
+  await assert.rejects(flows.result('gone', id), /was cancelled/);
+});

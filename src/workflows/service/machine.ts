@@ -1,7 +1,8 @@
 // The service that keeps the runs. It knows nothing of their code, so that deployments of workflows
 // need no version of it.
 
-import { command, defineMachine, query, type Refusal } from '../../index.ts';
+import { command, defineMachine, query, type Refusal, unchecked } from '../../index.ts';
+import { healthOf } from './health.ts';
 import { inputs, listing } from './inputs.ts';
 import { cancel, remove, retry, signal, start } from './operating.ts';
 import { type Context, events, type Turn } from './runs.ts';
@@ -57,6 +58,7 @@ export const workflowMachine = defineMachine({
   publicEvents: ['ready', 'arrived', 'ended'],
   // A listener that falls behind begins again with the state.
   journal: { keptMs: 5_000 },
+  health: healthOf,
   commands: {
     start: command(inputs.start, inShard(start)),
     signal: command(inputs.signal, withRun(signal)),
@@ -82,7 +84,7 @@ export const workflowMachine = defineMachine({
       return run && { stamp: run.stamp, entries: pageOf(run, from) };
     }),
     list: query({ input: listing, combine: newest, public: true }, listOf),
-    counts: query({ combine: added, public: true }, countsOf),
+    counts: query({ input: unchecked<object | void>(), combine: added, public: true }, countsOf),
     backlogs: query({ combine: (parts: Backlog[][]) => parts.flat(), public: true }, backlogsOf),
   },
 });

@@ -19,7 +19,10 @@ export class Attempt {
   /** Most steps never look at their signal, and one costs more than the rest of an attempt. */
   #aborting: AbortController | undefined;
 
-  constructor(task: Task, number: number) {
+  readonly #onMistake: (error: unknown) => void;
+
+  constructor(task: Task, number: number, onMistake: (error: unknown) => void) {
+    this.#onMistake = onMistake;
     this.task = task;
     this.number = number;
   }
@@ -28,6 +31,7 @@ export class Attempt {
   begin(clock: Clock, script: Script, onEnd: () => void): void {
     const { task } = this;
     const { timeout } = task.options ?? {};
+    const present = { task: task as Task | undefined, fail: this.#onMistake };
     let timer: Timer | undefined;
     const end = (outcome: Attempt['outcome']): void => {
       if (this.outcome !== undefined) return;
@@ -54,8 +58,9 @@ export class Attempt {
         return signal();
       },
     };
-    presentStep
-      .run(task, async () => await task.work?.(context))
+    presentStep.run(present, async () => await task.work?.(context)).finally(() => {
+ present.task = undefined;
+ })
       .then(
         (value) => end({ value }),
         (error: unknown) => end({ error }),
@@ -66,13 +71,8 @@ export class Attempt {
     this.#controller().abort(reason);
   }
 
-  /**
-   * The entry for an attempt that has ended.
-   *
-   * @param onMistake gets why the result cannot be kept. The step still counts as done, so that it is
-   * undone
-   */
-  change(mayRetry: boolean, onMistake: (error: unknown) => void): Change {
+  /** The entry for an attempt that has ended. */
+  change(mayRetry: boolean): Change {
     const { task, number, outcome = { value: undefined } } = this;
     const { name, kind, options = {} } = task;
     if ('value' in outcome) {
@@ -81,7 +81,8 @@ export class Attempt {
         const { value, size } = stored(`the result of the step "${name}"`, outcome.value);
         return { ...done, value, size: sizeOf(name, size) };
       } catch (error) {
-        onMistake(error);
+        // The step still counts as done, so that it is undone.
+        this.#onMistake(error);
         return { ...done, size: sizeOf(name) };
       }
     }
@@ -91,7 +92,7 @@ export class Attempt {
     try {
       if (!mayRetry || number >= attempts || (retryIf && !retryIf(outcome.error))) return failed;
     } catch (thrown) {
-      onMistake(thrown);
+      this.#onMistake(thrown);
       return failed;
     }
     const firstMs = msOf(backoff);

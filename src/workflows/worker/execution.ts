@@ -122,7 +122,7 @@ export class Execution {
     if (outcome && 'error' in outcome) this.#host.report(outcome.error, this.claim.run, task.name);
     const mayRetry = isUndo(task) || (replay.stop === undefined && !replay.isOver);
     const hasRoom = replay.size < (isUndo(task) ? 2 : 1) * limits.runSizeMax;
-    this.#record(attempt.change(mayRetry && hasRoom, (error) => replay.fail(error, task.name)));
+    this.#record(attempt.change(mayRetry && hasRoom));
   }
 
   /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */
@@ -173,7 +173,7 @@ export class Execution {
     const { fresh, records } = this.replay;
     if (fresh.size === 0 || this.#host.isStopping || this.#isStale()) return;
     for (const task of fresh) {
-      const attempt = new Attempt(task, (records.get(task.name)?.failureCount ?? 0) + 1);
+      const attempt = new Attempt(task, (records.get(task.name)?.failureCount ?? 0) + 1, (error) => this.replay.fail(error, task.name));
       fresh.delete(task);
       this.#running.add(attempt);
       attempt.begin(this.#host.link.clock, this.claim, () => {

@@ -159,7 +159,7 @@ export class Replay {
   }
 
   #ask(name: string, make: () => Task): Promise<never> {
-    const outer = presentStep.getStore();
+    const outer = presentStep.getStore()?.task;
     try {
       checkName(name);
       if (outer !== undefined)

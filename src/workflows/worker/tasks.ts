@@ -20,8 +20,19 @@ export interface Task {
   readonly undo?: ((result: unknown) => Task) | undefined;
 }
 
-/** The attempt of a step within which the present code runs. */
-export const presentStep = new AsyncLocalStorage<Task | undefined>();
+/** The step within which the present code runs. What outlasts its attempt has no `task`. */
+export const presentStep = new AsyncLocalStorage<{ task: Task | undefined; readonly fail: (error: Error) => void } | undefined>();
+
+/** A repeated step would repeat the command, and a receipt of an idempotency key lasts only minutes. */
+export function refuseInStep(command: string): void {
+  const { task, fail } = presentStep.getStore() ?? {};
+  if (task === undefined || task.options?.idempotent) return;
+  const error = invalid(
+    `the step "${task.name}" calls the command ${command}, which would run again whenever the step does; use flow.call, which takes effect once, or give the step idempotent: true if a repetition does no harm`,
+  );
+  fail?.(error);
+  throw error;
+}
 
 export interface Asker {
   readonly id: string;

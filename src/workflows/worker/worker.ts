@@ -1,7 +1,7 @@
 // A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
 // renews its lease, and those in long steps are renewed together.
 
-import type { Timer } from '../../index.ts';
+import { guardCommands, type Timer } from '../../index.ts';
 import type { WorkerOptions } from '../api.ts';
 import type { Workflow } from '../definition.ts';
 import { isClosed, type Link, type News, pauseMs } from '../link.ts';
@@ -12,7 +12,7 @@ import { keyOf, limits, nameOf, type RunName, shardOf } from '../service/state.t
 import type { Claim } from '../service/views.ts';
 import { problemOf } from '../values.ts';
 import { Execution, type Host } from './execution.ts';
-import { presentStep } from './tasks.ts';
+import { presentStep, refuseInStep } from './tasks.ts';
 
 /** The waiting runs whose functions a worker keeps, so that they go on without a replay. */
 export const parkedLimits = { countMax: 1_000, sizeMax: 64 * 1_048_576 } as const;
@@ -58,11 +58,13 @@ export class RunWorker implements Host {
     this.#onError = options.onError;
     this.#concurrency = options.concurrency ?? 100;
     const life = link.clock.keepAlive?.();
-    const stopListening = link.listen((news) => this.#hear(news));
+    const stopListening = link.listen((news) => presentStep.run(undefined, () => this.#hear(news)));
+    const unguard = guardCommands((command) => refuseInStep(command));
     link.beginAnew();
     this.#onStopped = () => {
       life?.cancel();
       stopListening();
+      unguard();
       this.#parked.clear();
       onStopped();
     };
