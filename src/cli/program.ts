@@ -23,6 +23,7 @@ import { addQueueCommands } from './commands/queues.ts';
 import { addRangeCommands } from './commands/ranges.ts';
 import { addRecoverCommands } from './commands/recover.ts';
 import { addReplayCommand } from './commands/replay.ts';
+import { addRunCommands } from './commands/runs.ts';
 import { addScheduleCommands } from './commands/schedules.ts';
 import { addDemoCommand, addServeCommand } from './commands/serve.ts';
 import { addSqlCommand } from './commands/sql.ts';
@@ -51,6 +52,7 @@ export function buildProgram(entryFile: string): Command {
   program.commandsGroup('Use and correct services:');
   addCallCommands(program);
   addSqlCommand(program);
+  addRunCommands(program);
 
   program.commandsGroup('Coordinate programs:');
   addLockCommand(program);

@@ -92,6 +92,13 @@ const lines: Readonly<Record<string, object | string>> = {
   'call shop book': 'INVALID_ARGUMENT',
   'inspect shop': 'INVALID_ARGUMENT',
   'sql shop': 'INVALID_ARGUMENT',
+  'runs count': 'ROUTE_NOT_FOUND',
+  'runs list': 'ROUTE_NOT_FOUND',
+  'runs show w 1': 'ROUTE_NOT_FOUND',
+  'runs signal w 1 go': 'ROUTE_NOT_FOUND',
+  'runs cancel w 1': 'ROUTE_NOT_FOUND',
+  'runs retry w 1': 'ROUTE_NOT_FOUND',
+  'runs remove w 1': 'ROUTE_NOT_FOUND',
   'completion fish': { shell: 'fish' },
 };
 

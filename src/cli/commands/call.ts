@@ -67,7 +67,7 @@ export function addCallCommands(program: Command): void {
 }
 
 /** @throws INVALID_OPTION it begins like JSON, but is none */
-function jsonText(input: string): string {
+export function jsonText(input: string): string {
   try {
     JSON.parse(input);
     return input;

@@ -29,7 +29,7 @@ import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
-import { importMachines, ofKeyStore } from './services.ts';
+import { importMachines, ofKeyStore, workFor } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 import { fitDirectory } from './watching.ts';
 
@@ -122,7 +122,15 @@ export async function openServer(
           givenFor: () => ({}),
         });
   services?.onOpen?.();
-  return { node, http: api.endpoint, log, removed: removal.promise, close };
+  const stopWork =
+    options.machines === undefined
+      ? undefined
+      : await workFor(options.machines, node, observer).catch(async (error: unknown) => {
+          await close();
+          throw error;
+        });
+  const closeAll = stopWork === undefined ? close : () => stopWork().then(close);
+  return { node, http: api.endpoint, log, removed: removal.promise, close: closeAll };
 }
 
 async function servicesOf(

@@ -6,7 +6,8 @@ import { pathToFileURL } from 'node:url';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { errorCodeOf, stackOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import type { MachineFactory } from '../../index.ts';
+import type { KommanderNode, MachineFactory, Observer } from '../../index.ts';
+import type { Workflow } from '../../workflows/index.ts';
 
 /** What the server looks at of a result of `defineMachine`. */
 export interface DefinedMachine extends MachineFactory {
@@ -19,7 +20,7 @@ export interface DefinedMachine extends MachineFactory {
 
 /**
  * The export `machines`, or else each exported result of `defineMachine` under the name of its
- * export, except for the earlier versions of others.
+ * export, except for the earlier versions of others. Exported workflows add their service.
  *
  * @throws INVALID_OPTION
  */
@@ -34,16 +35,50 @@ export async function importMachines(file: string): Promise<Record<string, Machi
     throw refusal(`cannot be imported: ${isOfLoader ? String(error) : stackOf(error)}`, error);
   })) as Readonly<Record<string, unknown>>;
   // `openNode` checks it.
-  if ('machines' in exported) return exported.machines as Record<string, MachineFactory>;
+  if ('machines' in exported) return withWorkflows(exported.machines as Record<string, MachineFactory>, exported);
   const defined = Object.entries(exported).filter((each): each is [string, DefinedMachine] =>
     isDefined(each[1]),
   );
   const earlier = new Set(defined.flatMap(([, machine]) => earlierVersionsOf(machine)));
   const named = defined.filter(([name, machine]) => name !== 'default' && !earlier.has(machine));
-  if (named.length > 0) return Object.fromEntries(named);
+  const machines = await withWorkflows(Object.fromEntries(named), exported);
+  if (Object.keys(machines).length > 0) return machines;
   throw refusal(
     'exports no service by name. Write `export const shop = defineMachine(…)`; its data is stored under that name',
   );
+}
+
+function workflowsIn(exported: object): Workflow[] {
+  return Object.values(exported).filter((each?: Workflow): each is Workflow => each?.kind === 'workflow');
+}
+
+async function withWorkflows(
+  machines: Record<string, MachineFactory>,
+  exported: object,
+): Promise<Record<string, MachineFactory>> {
+  if (workflowsIn(exported).length === 0) return machines;
+  const { workflowMachine } = await import('../../workflows/index.ts');
+  return Object.values(machines).includes(workflowMachine) ? machines : { workflows: workflowMachine, ...machines };
+}
+
+/**
+ * Starts a worker if the module, which `importMachines` has loaded, exports workflows.
+ *
+ * @returns what stops it
+ */
+export async function workFor(
+  file: string,
+  node: KommanderNode,
+  observer: Observer,
+): Promise<(() => Promise<void>) | undefined> {
+  const all = workflowsIn((await import(pathToFileURL(resolve(file)).href)) as object);
+  if (all.length === 0) return undefined;
+  const workflows = (await import('../../workflows/index.ts')).openWorkflows(node);
+  workflows.work(all, {
+    onError: (error, run) => observer({ level: 'warn', name: 'workflow-error', fields: { ...run, error } }),
+  });
+  // The node needs the rest of the time for an orderly end.
+  return () => workflows.close({ timeoutMs: 8_000 });
 }
 
 /** Says in the words of the server why a directory cannot be opened with services alone. */
