@@ -147,14 +147,13 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/on-abort',
     'base/shown-json',
     'base/wording',
-    'typed/health',
     'http/option',
     'recipes/http/group',
   ],
   // As a user's code: it has nothing that users lack.
   workflows: ['index', 'client/with-recipes'],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
-  dashboard: ['index', 'http', 'recipes'],
+  dashboard: ['index', 'http', 'recipes', 'workflows/index'],
   // As the server, whose options it reads.
   cli: [...forPrograms, 'server'],
   // `main.ts` stays where releases have had it.

@@ -14,6 +14,7 @@ import { plotsView } from './plots.ts';
 import { refresh, signOut, startPolling } from './polling.ts';
 import { recipesView } from './recipes.ts';
 import { tokenKey } from './requests.ts';
+import { runDialog, workflowsView } from './runs.ts';
 import { servicesView } from './services.ts';
 import { state } from './state.ts';
 import { verdictOf } from './verdict.ts';
@@ -44,7 +45,7 @@ function draw(): void {
     </div>
     ${state.cluster && clusterView(state.cluster)}`;
   render(
-    html`${topBar()}<main>${state.signIn ? signInForm() : overview}</main>${whyDialog()}${jobDialog()}${actionDialog()}`,
+    html`${topBar()}<main>${state.signIn ? signInForm() : overview}</main>${whyDialog()}${jobDialog()}${runDialog()}${actionDialog()}`,
     document.body,
   );
   for (const dialog of document.querySelectorAll('dialog')) {
@@ -61,7 +62,7 @@ function clusterView(cluster: ClusterOverview): TemplateResult {
   const title = findings.every(({ severity }) => severity === 'info') ? 'Notes' : 'Why?';
   return html`<div class="sections ${state.staleReason ? 'stale' : ''}">
     ${findings.length > 0 ? html`<section><header><h2>${state.staleReason ? 'Last known findings' : title}</h2></header>${findingsView(findings)}</section>` : nothing}
-    ${partitions.length > 0 ? [nodesView(cluster), guard([cluster], () => servicesView(cluster)), plots, recipesView(), partitionsView(cluster)] : nothing}
+    ${partitions.length > 0 ? [nodesView(cluster), guard([cluster], () => servicesView(cluster)), plots, workflowsView(), recipesView(), partitionsView(cluster)] : nothing}
     ${state.events.length > 0 ? eventsView() : nothing}
   </div>`;
 }

@@ -10,6 +10,7 @@ import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
 import { refreshRecipes } from './recipe-polling.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
+import { refreshRuns } from './run-polling.ts';
 import { type State, state, update } from './state.ts';
 
 const answerMsMax = 20_000;
@@ -80,6 +81,7 @@ export async function refresh(): Promise<void> {
       signIn: undefined,
     });
     void refreshRecipes();
+    void refreshRuns();
     if (state.why) await explain(state.why.query);
   } catch (error) {
     if (!replaced.aborted) noteFailure(error);
@@ -117,6 +119,8 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
     events: [],
     scrollPx: 0,
     recipes: undefined,
+    workflows: undefined,
+    runs: undefined,
     why: undefined,
     task: undefined,
   });

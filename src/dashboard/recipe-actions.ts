@@ -86,7 +86,7 @@ export function removeSchedule(name: string): Action {
   );
 }
 
-function actionOf(
+export function actionOf(
   words: Omit<Action, 'plan'>,
   steps: readonly string[],
   run: (signal: AbortSignal) => Promise<string>,

@@ -6,6 +6,7 @@ import type { Action, Plan } from './actions.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';
 import type { RecipesState } from './recipe-state.ts';
+import type { RunPanel, WorkflowsState } from './run-state.ts';
 import type { Contact } from './verdict.ts';
 
 export interface State extends Contact {
@@ -25,6 +26,8 @@ export interface State extends Contact {
   /** The partition that the keyboard is on. */
   cursorId?: number | undefined;
   recipes?: RecipesState | undefined;
+  workflows?: WorkflowsState | undefined;
+  runs?: RunPanel | undefined;
   why?: Why | undefined;
   task?: Task | undefined;
 }
