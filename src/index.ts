@@ -183,4 +183,5 @@ export type { CommandEntry, JournalBounds, PublicCall } from './typed/definition
 // oxlint-disable-next-line typescript/no-deprecated -- Only one of its overloads is.
 export type { Health } from './typed/health.ts';
 export { defineMachine, type TypedMachine } from './typed/machine.ts';
+export { addressOf } from './typed/service/messages/addresses.ts';
 export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';

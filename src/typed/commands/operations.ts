@@ -42,6 +42,12 @@ type InputOf<Target> = Target extends (state: never, ...rest: infer Rest) => unk
 interface SendOptions<Input> {
   /** A command of the sender. If the message fails, it runs with the present key and this input. */
   readonly onRefusal?: CommandFor<Input>;
+  /**
+   * Instead: a command of the sender, or its name, that runs in any case, with `tag` as its input and
+   * with `context.result` or `context.refusal`. RESULT_UNAVAILABLE means that the message has run.
+   */
+  readonly onReply?: CommandFor<never> | string;
+  readonly tag?: unknown;
 }
 
 /** A receiver that is known only at run time. `service` is the `name` of its definition. */
@@ -71,10 +77,12 @@ export interface CommandContext<Events = unknown> {
    */
   readonly caller?: string | undefined;
   /**
-   * In a command that runs as `onRefusal`: what the receiver has given to `refuse`, or else the code
+   * In a command that runs as `onRefusal` or `onReply`: what the receiver has given to `refuse`, or else the code
    * of an error, such as COMMAND_FAILED.
    */
   readonly refusal?: { readonly code: string; readonly details: unknown } | undefined;
+  /** In a command that runs as `onReply`: what the receiver has returned. */
+  readonly result?: unknown;
   /** The command's place in the log. Timers or messages that run together share one. */
   readonly entry: Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
   /** The log's time in milliseconds since 1970. It never goes back. */

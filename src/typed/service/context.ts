@@ -84,7 +84,13 @@ export class Context implements CommandContext {
   get refusal(): CommandContext['refusal'] {
     const text = this.#occasion.message?.refusal;
     const [code, details] = text === undefined ? [] : (decodeValue(text) as [string, Kept?]);
-    return code === undefined ? undefined : { code, details: causeIn(details) };
+    return code ? { code, details: causeIn(details) } : undefined;
+  }
+
+  get result(): unknown {
+    const text = this.#occasion.message?.refusal;
+    const [code, result] = text === undefined ? [] : (decodeValue(text) as [string, unknown?]);
+    return code === '' ? result : undefined;
   }
 
   get random(): CommandContext['random'] {
@@ -110,7 +116,11 @@ export class Context implements CommandContext {
   }
 
   get send(): CommandContext['send'] {
-    return (target: unknown, given?: unknown, options?: { readonly onRefusal?: unknown }) => {
+    return (
+      target: unknown,
+      given?: unknown,
+      options?: Partial<Record<'onRefusal' | 'onReply' | 'tag', unknown>>,
+    ) => {
       const { version, caller } = this.#occasion;
       // Earlier releases refuse a definition with a name, so none of their replicas gets here.
       if (version.definition.name === undefined)
@@ -121,12 +131,22 @@ export class Context implements CommandContext {
         throw new RangeError(
           `send: an input may have ${messageLimits.lengthMax} characters as JSON; send a part, or a reference`,
         );
-      const [odd] = Object.keys(options ?? {}).filter((name) => name !== 'onRefusal');
+      const isReply = options !== undefined && 'onReply' in options;
+      const known = isReply ? ['onReply', 'tag'] : ['onRefusal'];
+      const [odd] = Object.keys(options ?? {}).filter((name) => !known.includes(name));
       if (odd !== undefined)
-        throw new TypeError(`send: its option is onRefusal, not ${shown(odd)}`);
-      const hasAnswer = options !== undefined && 'onRefusal' in options;
-      const onRefusal = hasAnswer ? this.#ownCommand('onRefusal', options.onRefusal) : undefined;
-      const message = { command, key, input, caller, onRefusal };
+        throw new TypeError(
+          `send: its option is onRefusal, not ${shown(odd)}; or give onReply and tag`,
+        );
+      const option = isReply ? 'onReply' : 'onRefusal';
+      const hasAnswer = options !== undefined && option in options;
+      const onRefusal = hasAnswer ? this.#ownCommand(option, options[option]) : undefined;
+      const tag = isReply ? encodedArgument('send', options.tag) : undefined;
+      if (tag !== undefined && tag.length > messageLimits.tagLengthMax)
+        throw new RangeError(
+          `send: a tag may have ${messageLimits.tagLengthMax} characters as JSON`,
+        );
+      const message = { command, key, input, caller, onRefusal, tag };
       this.#add({ kind: 'send', service, message }, input.length);
     };
   }

@@ -10,7 +10,8 @@ const { listMax } = healthLimits;
 
 export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   findings: list(
-    record<MachineFinding & { readonly cause: string }>({
+    record<MachineFinding>({
+      // `checkedHealth` gives every finding one.
       cause: text,
       severity: choice(['critical', 'warning', 'info']),
       summary: text,

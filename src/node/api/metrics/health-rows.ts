@@ -87,7 +87,9 @@ export const healthRows: readonly HealthRow[] = [
 function placed(gauge: Gauge): Gauge {
   const [name, value, ...labels] = gauge;
   const row = healthRows.find((each) => each.name === `kommander.${name}`);
-  return row?.labels.length === labels.length + 1 ? gauge : [otherGauges, value, [name, ...labels].join('.')];
+  return row?.labels.length === labels.length + 1
+    ? gauge
+    : [otherGauges, value, [name, ...labels].join('.')];
 }
 
 /** @param join makes one value of those of a machine's partitions */

@@ -1,8 +1,8 @@
 // Calls a command of a service. The usual call goes straight to the writes that its partition
 // gathers; any other first waits for its schema, its partition or its version.
 
-import { passGuards } from '../../../base/command-guards.ts';
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
+import { passGuards } from '../../../base/command-guards.ts';
 import { invalidArgument, isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
@@ -11,7 +11,13 @@ import { Failure } from '../../../typed/commands/outcome.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
-import type { CallOptions, HandleOptions, RoutedCommit, WaitOptions, WriteOptions } from '../../shared/index.ts';
+import type {
+  CallOptions,
+  HandleOptions,
+  RoutedCommit,
+  WaitOptions,
+  WriteOptions,
+} from '../../shared/index.ts';
 import { badArgument, checkedOptions, copyUnknownOptions, noOptions } from '../../shared/index.ts';
 import type { Ending } from '../state/sessions.ts';
 import { CallTime } from './call-time.ts';
@@ -147,7 +153,9 @@ function writeKeyed(
 }
 
 /** @throws INVALID_ARGUMENT */
-function writeAndWait(...[method, given, input, all]: Parameters<typeof writeParsed>): Promise<unknown> {
+function writeAndWait(
+  ...[method, given, input, all]: Parameters<typeof writeParsed>
+): Promise<unknown> {
   const { waitForMessages: isWanted = all.waitForMessages, ...options } = withRetry(all);
   const { owner, machine, versions } = method.access;
   if (typeof isWanted !== 'boolean') throw badArgument('waitForMessages', isWanted);

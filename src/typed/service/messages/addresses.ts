@@ -29,7 +29,12 @@ export function placeOf(command: unknown): Place | undefined {
   return typeof command === 'function' ? (Reflect.get(command, placeKey) as Place) : undefined;
 }
 
-/** @throws TypeError, and what the command's function `key` throws */
+/**
+ * Where a message with this input would go, as data that `context.send` takes too.
+ *
+ * @param target a command such as `wallet.commands.receive`
+ * @throws TypeError, and what the command's function `key` throws
+ */
 export function addressOf(
   target: unknown,
   input: unknown,

@@ -25,6 +25,7 @@ export const failedName = '_messages';
 export const messageLimits = {
   /** Characters of an encoded input. An entry must have room for it in several versions. */
   lengthMax: 65_536,
+  tagLengthMax: 4_096,
   /** The messages of one page or entry, unless the next ones have the same position. */
   countMax: 256,
 } as const;
@@ -40,7 +41,9 @@ export interface Message {
   readonly timestamp: Timestamp;
   readonly caller?: string | undefined;
   readonly onRefusal?: string | undefined;
-  /** Only in an answer: the code and the kept details, by `encodeValue`. */
+  /** With `onReply`, which is then in `onRefusal`: the input of the answer, by `encodeValue`. */
+  readonly tag?: string | undefined;
+  /** Only in an answer: the code and the kept details, or '' and the result, by `encodeValue`. */
   readonly refusal?: string | undefined;
   /** The position of the message that it answers, which the receiver of the answer still has. */
   readonly answers?: number | undefined;
@@ -141,7 +144,7 @@ function isBatch(batch: Batch): boolean {
 
 function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
   const { position, timestamp, firstVersion, fromHash, hash, answers = 0, inputs } = message;
-  const { command, key, from, onRefusal = '', input, refusal = '', caller } = message;
+  const { command, key, from, onRefusal = '', input, refusal = '', tag = '', caller } = message;
   const isInput = (given: string | Rejection): boolean =>
     typeof given === 'string' || (isKey(given?.code) && isKey(given.reason));
   return (
@@ -152,6 +155,7 @@ function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
     [command, key, from, onRefusal].every(isKey) &&
     typeof input === 'string' &&
     typeof refusal === 'string' &&
+    typeof tag === 'string' &&
     (caller === undefined || isCallerId(caller)) &&
     (inputs === undefined ||
       (isListOf(inputs, isInput) && inputs.length === lastVersion - firstVersion + 1))

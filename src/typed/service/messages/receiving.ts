@@ -6,6 +6,7 @@ import { type Spans, update } from '../../../base/hash-spans.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { keptCause } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
+import { NotDataError } from '../../data/rows.ts';
 import type { Instance } from '../../instance.ts';
 import type { Occasion } from '../context.ts';
 import { type Failed, hashRange, type Scene } from '../deliveries.ts';
@@ -19,6 +20,7 @@ import {
   failedName,
   type Message,
   type MessageStep,
+  messageLimits,
   type Rejection,
   type Relayed,
 } from './formats.ts';
@@ -144,21 +146,41 @@ function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | u
     { version, entry, ordinal, key, timeMs, caller, message: { refusal } },
     { key, id: `${message.position} ${message.from}`, dueMs: timeMs, command, input },
   );
-  if (!(outcome instanceof Failure) || outcome.error.details.bug === 'result') return undefined;
+  if (!(outcome instanceof Failure) || outcome.error.details.bug === 'result')
+    return message.tag === undefined ? undefined : replyOf(outcome);
   const { code, details, cause, message: text } = outcome.error;
   return code === 'COMMAND_REFUSED' && typeof details.refusal === 'string'
     ? { code: details.refusal, details: cause, text: undefined }
     : { code, details: undefined, text };
 }
 
+/** A result travels as a refusal with the empty code, which `refuse` does not take. */
+function replyOf(result: unknown): Fault {
+  try {
+    if (!(result instanceof Failure) && encodeValue(result).length <= messageLimits.lengthMax)
+      return { code: '', details: result, text: undefined };
+  } catch (error) {
+    // It is one that only a `resultCodec` can keep.
+    if (!(error instanceof NotDataError)) throw error;
+  }
+  return { code: 'RESULT_UNAVAILABLE', details: undefined, text: undefined };
+}
+
 function answer(
   arrival: Arrival,
   { service }: Batch,
-  { key, from, position, input, caller, onRefusal }: Relayed & { readonly onRefusal: string },
+  { key, from, position, input, tag, caller, onRefusal }: Relayed & { readonly onRefusal: string },
   { code, details }: Fault,
 ): void {
   const refusal = encodeValue(details === undefined ? [code] : [code, details]);
-  const message = { command: onRefusal, key: from, input, caller, refusal, answers: position };
+  const message = {
+    command: onRefusal,
+    key: from,
+    input: tag ?? input,
+    caller,
+    refusal,
+    answers: position,
+  };
   addMessage(arrival, key, { service, message });
 }
 
