@@ -100,7 +100,11 @@ function lockRows({ locks }: Overview): Row[] {
 }
 
 /** On a narrow page each row becomes a block, whose cells carry their titles. */
-export function listView(kind: string, count: number, rows: readonly Row[]): TemplateResult | undefined {
+export function listView(
+  kind: string,
+  count: number,
+  rows: readonly Row[],
+): TemplateResult | undefined {
   const [first] = rows;
   if (first === undefined) return undefined;
   const views = rows.map(

@@ -2,8 +2,8 @@
 // because a list looks at all of them.
 
 import type { RunCounts, RunDetails, RunSummary } from '../workflows/index.ts';
-import type { RunQuestion } from './run-state.ts';
 import { ask, reasonOf } from './requests.ts';
+import type { RunQuestion } from './run-state.ts';
 import { state, update } from './state.ts';
 
 export const runsPerPage = 20;
@@ -37,8 +37,12 @@ export async function openRuns(question: RunQuestion): Promise<void> {
   const { workflow, status, before, id } = question;
   update({ runs: { question } });
   const answer = await (id === undefined
-    ? callWorkflows<RunSummary[]>('list', { workflow, status, before, limit: runsPerPage }).then((list) => ({ list }))
-    : callWorkflows<RunDetails | undefined>('inspect', { workflow, id }).then((run) => (run ? { run } : { list: [] }))
+    ? callWorkflows<RunSummary[]>('list', { workflow, status, before, limit: runsPerPage }).then(
+        (list) => ({ list }),
+      )
+    : callWorkflows<RunDetails | undefined>('inspect', { workflow, id }).then((run) =>
+        run ? { run } : { list: [] },
+      )
   ).catch((error: unknown) => ({ error: reasonOf(error) }));
   if (state.runs?.question === question) update({ runs: { question, ...answer } });
 }

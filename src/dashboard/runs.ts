@@ -40,9 +40,14 @@ export function workflowsView(): TemplateResult | undefined {
     const status = statuses.find((one) => each[one] > 0) ?? 'ready';
     return {
       name: workflow,
-      condition: troubles.length > 0 ? (['warning', `${troubles.join(' and ')} runs`] as const) : (['good', 'in order'] as const),
+      condition:
+        troubles.length > 0
+          ? (['warning', `${troubles.join(' and ')} runs`] as const)
+          : (['good', 'in order'] as const),
       cells: Object.fromEntries(statuses.map((one) => [capitalized(one), whole(each[one])])),
-      buttons: canAct() ? html`<button @click=${() => openRuns({ workflow, status })}>Runs</button>` : nothing,
+      buttons: canAct()
+        ? html`<button @click=${() => openRuns({ workflow, status })}>Runs</button>`
+        : nothing,
     };
   });
   return html`<section class="recipes">
@@ -66,7 +71,9 @@ function panelView({ question, list, run, error }: RunPanel): TemplateResult {
   const { workflow, status, id } = question;
   const counts = state.workflows?.counts.find((each) => each.workflow === workflow);
   const tabs = statuses.map(
-    (each) => html`<button aria-pressed=${id === undefined && each === status} @click=${() => openRuns({ workflow, status: each })}>
+    (
+      each,
+    ) => html`<button aria-pressed=${id === undefined && each === status} @click=${() => openRuns({ workflow, status: each })}>
       ${capitalized(each)} <small>${counts && whole(counts[each])}</small>
     </button>`,
   );
@@ -123,7 +130,10 @@ function stepView(step: StepSummary): TemplateResult {
   const { name, kind, status, dueMs, failureCount, error } = step;
   const facts = [
     kind,
-    status === 'waiting' ? `waiting for ${age(state.nowMs - step.sinceMs)}` : `${status} ${age(state.nowMs - step.sinceMs)} ago`,
+    step.target,
+    status === 'waiting'
+      ? `waiting for ${age(state.nowMs - step.sinceMs)}`
+      : `${status} ${age(state.nowMs - step.sinceMs)} ago`,
     dueMs && `due in ${age(dueMs - state.nowMs)}`,
     kind === 'step' && failureCount > 0 && counted(failureCount, 'failed attempt'),
   ];
@@ -151,7 +161,9 @@ function button(verb: keyof typeof actions, { workflow, id }: RunSummary): unkno
     actionOf(words, [step], async (signal) => {
       const isChanged = await callWorkflows(verb.toLowerCase(), { workflow, id }, signal);
       if (state.runs) void openRuns({ ...state.runs.question });
-      return isChanged ? `The run ${outcome}.` : 'Nothing was changed: the run has another status by now.';
+      return isChanged
+        ? `The run ${outcome}.`
+        : 'Nothing was changed: the run has another status by now.';
     }),
   );
 }

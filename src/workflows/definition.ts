@@ -1,8 +1,9 @@
 // A workflow as the application writes it, and what its function is given.
 
 import * as v from 'valibot';
-import { checkOptions } from './options.ts';
-import { stepName, workflowName, workflowNames } from './service/inputs.ts';
+import type { CallOf, Refusal } from '../index.ts';
+import { aFunction, checkOptions, whole } from './options.ts';
+import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
 import { invalid } from './values.ts';
 
 /** Milliseconds, or a number with a unit, such as `'30s'` or `'14d'`. */
@@ -35,6 +36,10 @@ export interface StepOptions<Result = unknown> {
   readonly idempotent?: boolean;
 }
 
+type AnyCommand<Input = never> = (state: never, input: Input, context: never) => unknown;
+type GivenOf<Command> = CallOf<{ only: Command }>['input'];
+type ResultOf<Command extends AnyCommand> = Exclude<ReturnType<Command>, Refusal>;
+
 /** Each call needs a name of its own within the run, of up to 200 characters. */
 export interface Flow {
   /** The id of the run. */
@@ -60,20 +65,50 @@ export interface Flow {
     name: string,
     options?: { readonly timeout?: Duration; readonly signal?: string },
   ): Promise<Data>;
+  /**
+   * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The service
+   * needs a `name`. `undo` is a command that takes the same input.
+   *
+   * @throws COMMAND_REFUSED with the code in `details.refusal`, and the details as `cause`
+   */
+  call<Command extends AnyCommand>(
+    this: void,
+    name: string,
+    command: Command,
+    input: GivenOf<Command>,
+    options?: { readonly undo?: AnyCommand<GivenOf<Command>> },
+  ): Promise<ResultOf<Command>>;
+  /**
+   * Starts a run of another workflow, and gives its result. It is cancelled if this run ends first.
+   *
+   * @throws WORKFLOW_FAILED
+   */
+  child<Input, Result>(
+    this: void,
+    name: string,
+    workflow: Workflow<Input, Result>,
+    input: NoInfer<Input>,
+  ): Promise<Result>;
   /** Whether this run has passed this place before the code had a step with this name. */
   hasPassed(this: void, name: string): boolean;
 }
 
-export interface WorkflowOptions {
+export interface WorkflowOptions<Input = never> {
   /** Identifies the workflow's runs, so it must stay the same. */
   readonly name: string;
+  /** How many runs may have begun and not ended, in the whole cluster. Default: any number. */
+  readonly concurrency?: number;
+  /** Gives each key, such as a customer, a `concurrency` of its own. Up to 200 characters. */
+  readonly concurrencyKey?: (input: Input) => string;
   /** The names of steps and waits that unfinished runs may have, but the code no longer has. */
   readonly removed?: readonly string[];
 }
 
-export interface Workflow<Input = never, Result = unknown> extends WorkflowOptions {
+export interface Workflow<Input = never, Result = unknown> extends WorkflowOptions<Input> {
   readonly kind: 'workflow';
   readonly body: (flow: Flow, input: Input) => Promise<Result>;
+  /** The input with which a command starts a run, by sending `workflowMachine.commands.start`. */
+  readonly starting: (id: string, input: Input) => Start;
 }
 
 /**
@@ -83,7 +118,7 @@ export interface Workflow<Input = never, Result = unknown> extends WorkflowOptio
  * @throws INVALID_OPTION, INVALID_ARGUMENT
  */
 export function defineWorkflow<Input = void, Result = void>(
-  nameOrOptions: string | WorkflowOptions,
+  nameOrOptions: string | WorkflowOptions<Input>,
   body: (flow: Flow, input: Input) => Promise<Result>,
 ): Workflow<Input, Result> {
   const options = typeof nameOrOptions === 'string' ? { name: nameOrOptions } : nameOrOptions;
@@ -91,9 +126,14 @@ export function defineWorkflow<Input = void, Result = void>(
     throw invalid('defineWorkflow takes a name, or options with a name, and then a function');
   checkOptions('a workflow', options, {
     name: [workflowName, workflowNames],
+    concurrency: whole(1, 1_000_000),
+    concurrencyKey: aFunction,
     removed: [v.array(stepName), 'a list of names'],
   });
-  return Object.freeze({ ...options, kind: 'workflow', body });
+  if (options.concurrencyKey !== undefined && options.concurrency === undefined)
+    throw invalid(`the workflow ${options.name} has concurrencyKey, so it needs concurrency too`);
+  const starting = (id: string, input: Input): Start => ({ workflow: options.name, id, input });
+  return Object.freeze({ ...options, kind: 'workflow', body, starting });
 }
 
 /** @throws INVALID_ARGUMENT */

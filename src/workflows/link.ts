@@ -9,9 +9,8 @@ import {
   type ServiceHandle,
   systemClock,
 } from '../index.ts';
-import type { Ending } from './service/inputs.ts';
 import { workflowMachine } from './service/machine.ts';
-import type { Entry } from './service/state.ts';
+import type { Ending, Entry } from './service/state.ts';
 import type { Backlog, Script, Tail } from './service/views.ts';
 import { invalid } from './values.ts';
 

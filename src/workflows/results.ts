@@ -4,9 +4,8 @@
 import { isKommanderError, KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
 import { type Link, type News, pauseMs } from './link.ts';
-import type { Ending } from './service/inputs.ts';
 import type { Started } from './service/operating.ts';
-import { nameOf } from './service/state.ts';
+import { type Ending, nameOf } from './service/state.ts';
 import { stored } from './values.ts';
 
 interface Waiter {

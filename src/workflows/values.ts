@@ -31,7 +31,8 @@ export function stored(what: string, given: unknown): Stored {
     return copy;
   };
   function copyOf(value: unknown): unknown {
-    size += 8 + (typeof value === 'string' ? Buffer.byteLength(value) : 0);
+    size += typeof value === 'string' ? 8 + Buffer.byteLength(JSON.stringify(value)) : 24;
+    if (typeof value === 'bigint') size += String(value).length;
     if (types.isUint8Array(value)) size += Math.ceil((value.length * 4) / 3);
     if (size > valueLimits.sizeMax)
       refuse(`has more than ${valueLimits.sizeMax} bytes; store it elsewhere, and pass its name`);

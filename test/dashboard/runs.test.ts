@@ -25,7 +25,10 @@ test('the page shows a failed run with its steps, and retries and cancels it', {
   let isBroken = true;
   const checkout = defineWorkflow('checkout', async (flow, order: { seats: number }) => {
     await flow.step('reserve', () => order, { undo() {} });
-    await flow.step('charge', () => assert.ok(!isBroken, `declined ${markup}`), { attempts: 2, backoff: 0 });
+    await flow.step('charge', () => assert.ok(!isBroken, `declined ${markup}`), {
+      attempts: 2,
+      backoff: 0,
+    });
     await flow.waitFor('shipped', { timeout: '14d' });
   });
   flows.work([checkout]);

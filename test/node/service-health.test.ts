@@ -6,13 +6,21 @@ import { defineMachine, guardCommands } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { checkedHealth } from '../../src/typed/health.ts';
 
-const finding = { severity: 'warning', summary: 'low stock', evidence: [], nextStep: 'Buy.' } as const;
+const finding = {
+  severity: 'warning',
+  summary: 'low stock',
+  evidence: [],
+  nextStep: 'Buy.',
+} as const;
 
 test('a service reports findings and gauges, and a guard refuses its commands', async (t) => {
   const shop = defineMachine({
     initial: () => ({ stock: 0 }),
     commands: { set: (state, stock: number) => (state.stock = stock) },
-    health: ({ stock }) => ({ findings: [finding], gauges: [['stock', stock > 0 ? stock : Number.NaN, 'tea']] }),
+    health: ({ stock }) => ({
+      findings: [finding],
+      gauges: [['stock', stock > 0 ? stock : Number.NaN, 'tea']],
+    }),
   });
   const cluster = await testCluster({ nodes: 1, machines: { shop } });
   t.after(() => cluster.close());
@@ -20,7 +28,9 @@ test('a service reports findings and gauges, and a guard refuses its commands', 
   const findings = async (): Promise<string[]> =>
     (await node.explain()).findings.map(({ cause, summary }) => `${cause}: ${summary}`);
   await node.service(shop).set(0);
-  assert.deepEqual(await findings(), ['service-unhealthy: the function health of a service has failed']);
+  assert.deepEqual(await findings(), [
+    'service-unhealthy: the function health of a service has failed',
+  ]);
   await node.service(shop).set(3);
   assert.deepEqual(await findings(), ['service-unhealthy: low stock']);
   const gauge = node.metrics().find(({ name }) => name === 'kommander.service.gauge');

@@ -23,7 +23,10 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
   const machines = join(newFolder(t), 'shop.mjs');
   await writeFile(machines, source);
   const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const server = await openServer(serveOptions('a', members, { machines, partitions: 1 }), () => {});
+  const server = await openServer(
+    serveOptions('a', members, { machines, partitions: 1 }),
+    () => {},
+  );
   const url = `http://${server.http}`;
   const client = createClient({ urls: [url] });
   const flows = openWorkflows(client);
@@ -33,7 +36,9 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
     await server.close();
   });
   const runs = async (line: string): Promise<string> => {
-    const { stdout, stderr } = await runCommand(['runs', ...line.split(' ')], { KOMMANDER_URL: url });
+    const { stdout, stderr } = await runCommand(['runs', ...line.split(' ')], {
+      KOMMANDER_URL: url,
+    });
     return stdout + stderr;
   };
 
@@ -51,7 +56,9 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
     await flow.step('mail', () => assert.ok(!isBroken, 'mail is down'), { attempts: 1 });
     return text;
   });
-  const naive = defineWorkflow('naive', (flow) => flow.step('a', () => flows.signal('order', 'o1', 'x')));
+  const naive = defineWorkflow('naive', (flow) =>
+    flow.step('a', () => flows.signal('order', 'o1', 'x')),
+  );
   flows.work([remote, naive]);
   await assert.rejects(flows.run(naive), /calls the command signal.*use flow.call/);
   await assert.rejects(flows.run(remote, undefined, { id: 'r1' }), /mail is down/);

@@ -329,9 +329,12 @@ test('failed runs, and runs that no worker takes, are findings and metrics', asy
   const { findings } = await node.explain();
   const summaries = (cause: string): string[] =>
     findings.filter((each) => each.cause === cause).map(({ summary }) => summary);
-  assert.deepEqual(summaries('runs-stranded'), ['the workflow "gone" has runs that no worker takes']);
+  assert.deepEqual(summaries('runs-stranded'), [
+    'the workflow "gone" has runs that no worker takes',
+  ]);
   assert.match(summaries('runs-failed')[0] ?? '', /has runs that have failed/);
-  const { points = [] } = node.metrics().find(({ name }) => name === 'kommander.workflow.runs') ?? {};
+  const { points = [] } =
+    node.metrics().find(({ name }) => name === 'kommander.workflow.runs') ?? {};
   assert.match(JSON.stringify(points), /"gone"/);
   await flows.cancel('gone', id);
   await assert.rejects(flows.result('gone', id), /was cancelled/);

@@ -1,8 +1,8 @@
 // `kommander runs`: lists and inspects the runs of workflows, and signals, cancels, retries and
 // removes them.
 
-import { type Command, Option } from 'commander';
 import { inspect } from 'node:util';
+import { type Command, Option } from 'commander';
 import { harmless } from '../../base/shown-json.ts';
 import { timeText } from '../../base/wording.ts';
 import type { RunDetails, RunStatus, StepSummary, Workflows } from '../../workflows/index.ts';
@@ -51,7 +51,10 @@ export function addRunCommands(program: Command): void {
     examples: { 'For a script': 'kommander runs count --output json' },
   }).action(async (_: object, command: Command) => {
     const workflows = await (await open(command)).counts();
-    const rows = workflows.map((each) => [each.workflow, ...statuses.map((name) => `${each[name]}`)]);
+    const rows = workflows.map((each) => [
+      each.workflow,
+      ...statuses.map((name) => `${each[name]}`),
+    ]);
     show(command, { workflows }, () => tableText(['workflow', ...statuses], rows) || 'no runs\n');
   });
 
@@ -61,7 +64,9 @@ export function addRunCommands(program: Command): void {
     examples: { 'Those that wait': 'kommander runs list checkout --status waiting' },
   })
     .argument('[WORKFLOW]')
-    .addOption(choosing(new Option('--status <STATUS>', 'only the runs with this status'), statuses))
+    .addOption(
+      choosing(new Option('--status <STATUS>', 'only the runs with this status'), statuses),
+    )
     .option('--limit <N>', 'how many, up to 1000', '20')
     .option('--before <CURSOR>', 'go on after the run that has this cursor in the JSON')
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {
@@ -104,7 +109,8 @@ export function addRunCommands(program: Command): void {
     ['remove', 'delete a run that has ended', 'has not ended; cancel it first'],
   ] as const) {
     const own = forRun(name, summary);
-    if (name === 'cancel') own.option('--force', 'end it at once, without undos and without a worker');
+    if (name === 'cancel')
+      own.option('--force', 'end it at once, without undos and without a worker');
     own.action(async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
       const changed = await (await open(own))[name](workflow, id, { force });
       show(own, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
@@ -130,7 +136,7 @@ function runText(run: RunDetails): string {
   ];
   const steps = run.steps.map((step) => [
     step.name,
-    step.kind,
+    [step.kind, step.target].join(' ').trim(),
     step.status,
     timeText(step.sinceMs),
     `${step.failureCount || '-'}`,
@@ -138,7 +144,9 @@ function runText(run: RunDetails): string {
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
-  return [linesText(alignedLines(facts)), error, tableText(heads, steps)].filter(Boolean).join('\n');
+  return [linesText(alignedLines(facts)), error, tableText(heads, steps)]
+    .filter(Boolean)
+    .join('\n');
 }
 
 function noteOf({ status, dueMs, error, result }: StepSummary): string {

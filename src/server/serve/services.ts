@@ -35,7 +35,8 @@ export async function importMachines(file: string): Promise<Record<string, Machi
     throw refusal(`cannot be imported: ${isOfLoader ? String(error) : stackOf(error)}`, error);
   })) as Readonly<Record<string, unknown>>;
   // `openNode` checks it.
-  if ('machines' in exported) return withWorkflows(exported.machines as Record<string, MachineFactory>, exported);
+  if ('machines' in exported)
+    return withWorkflows(exported.machines as Record<string, MachineFactory>, exported);
   const defined = Object.entries(exported).filter((each): each is [string, DefinedMachine] =>
     isDefined(each[1]),
   );
@@ -49,7 +50,9 @@ export async function importMachines(file: string): Promise<Record<string, Machi
 }
 
 function workflowsIn(exported: object): Workflow[] {
-  return Object.values(exported).filter((each?: Workflow): each is Workflow => each?.kind === 'workflow');
+  return Object.values(exported).filter(
+    (each?: Workflow): each is Workflow => each?.kind === 'workflow',
+  );
 }
 
 async function withWorkflows(
@@ -58,7 +61,9 @@ async function withWorkflows(
 ): Promise<Record<string, MachineFactory>> {
   if (workflowsIn(exported).length === 0) return machines;
   const { workflowMachine } = await import('../../workflows/index.ts');
-  return Object.values(machines).includes(workflowMachine) ? machines : { workflows: workflowMachine, ...machines };
+  return Object.values(machines).includes(workflowMachine)
+    ? machines
+    : { workflows: workflowMachine, ...machines };
 }
 
 /**
@@ -75,7 +80,8 @@ export async function workFor(
   if (all.length === 0) return undefined;
   const workflows = (await import('../../workflows/index.ts')).openWorkflows(node);
   workflows.work(all, {
-    onError: (error, run) => observer({ level: 'warn', name: 'workflow-error', fields: { ...run, error } }),
+    onError: (error, run) =>
+      observer({ level: 'warn', name: 'workflow-error', fields: { ...run, error } }),
   });
   // The node needs the rest of the time for an orderly end.
   return () => workflows.close({ timeoutMs: 8_000 });

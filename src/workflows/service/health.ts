@@ -30,7 +30,9 @@ export function healthOf(state: State, { timeMs }: QueryContext): Health | undef
       severity: 'warning',
       summary: `the workflow "${counts.workflow}" has runs ${words.problem}`,
       evidence: [
-        runStatuses.flatMap((each) => (counts[each] > 0 ? `${counts[each]} ${each}` : [])).join(', '),
+        runStatuses
+          .flatMap((each) => (counts[each] > 0 ? `${counts[each]} ${each}` : []))
+          .join(', '),
       ],
       nextStep: `\`kommander runs list ${counts.workflow} --status ${status}\` lists them. ${words.advice}`,
     }));
@@ -59,7 +61,9 @@ export function healthOf(state: State, { timeMs }: QueryContext): Health | undef
     gauges: all
       .slice(0, seriesCountMax)
       .flatMap((counts) => [
-        ...runStatuses.map((each) => ['workflow.runs', counts[each], counts.workflow, each] as const),
+        ...runStatuses.map(
+          (each) => ['workflow.runs', counts[each], counts.workflow, each] as const,
+        ),
         ['workflow.delay', delayOf(counts) / 1_000, counts.workflow] as const,
       ]),
   };

@@ -3,9 +3,7 @@
 import * as v from 'valibot';
 import type { Schema } from '../../index.ts';
 import {
-  type Address,
   type Change,
-  type EndStatus,
   keyOf,
   kinds,
   limits,
@@ -49,8 +47,6 @@ export interface Start extends RunName {
   readonly input?: unknown;
   /** Claims the run for the caller's worker. */
   readonly leaseMs?: number | undefined;
-  /** Only the service itself gives it. */
-  readonly parent?: Address | undefined;
 }
 
 export interface Signal extends RunName {
@@ -91,16 +87,6 @@ export interface Listing {
   readonly before?: string | undefined;
 }
 
-/** How a run has ended. An event leaves out a large result. */
-export interface Ending {
-  readonly run: string;
-  readonly stamp: string;
-  readonly status: EndStatus;
-  readonly result?: unknown;
-  readonly isPartial?: boolean;
-  readonly error?: string | undefined;
-}
-
 const change = v.object({
   name: v.pipe(v.string(), v.maxLength(256)),
   kind: v.picklist([...kinds, ...stopKinds]),
@@ -115,7 +101,8 @@ const change = v.object({
     }),
   ),
   target: short,
-  command: short,
+  command: v.optional(longText),
+  key: v.optional(longText),
   dueMs: v.optional(count(2 ** 50)),
   afterMs: v.optional(count(2 ** 50)),
   hasUndo: v.optional(v.boolean()),

@@ -4,9 +4,29 @@
 import { command, defineMachine, query, type Refusal, unchecked } from '../../index.ts';
 import { healthOf } from './health.ts';
 import { inputs, listing } from './inputs.ts';
-import { cancel, remove, retry, signal, start } from './operating.ts';
-import { type Context, events, type Turn } from './runs.ts';
-import { keyOf, type Run, type RunName, type State, shardIn, shardOf } from './state.ts';
+import {
+  type Answer,
+  answerIn,
+  type ChildStart,
+  type Entering,
+  enter,
+  type Leaving,
+  leave,
+} from './messages.ts';
+import { abandon, cancel, remove, retry, signal, start } from './operating.ts';
+import {
+  type Address,
+  type Context,
+  events,
+  keyOf,
+  type Run,
+  type RunName,
+  type State,
+  serviceName,
+  shardIn,
+  shardOf,
+  type Turn,
+} from './state.ts';
 import {
   added,
   type Backlog,
@@ -19,7 +39,7 @@ import {
   pageOf,
   scriptOf,
 } from './views.ts';
-import { check, due, renew, review, save, take } from './working.ts';
+import { answer, check, due, renew, review, save, take } from './working.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 
@@ -52,6 +72,7 @@ function ofRun<View>(view: (run: Run) => View): (state: State, name: RunName) =>
 
 /** Give it to every node, under the name `workflows` in the option `machines`. */
 export const workflowMachine = defineMachine({
+  name: serviceName,
   initial: (): State => new Map(),
   keyed: true,
   events,
@@ -71,6 +92,18 @@ export const workflowMachine = defineMachine({
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
     due: command({ key: ({ run }: { run: string; name: string }) => shardOf(run) }, inShard(due)),
+    startChild: command(
+      { key: (child: ChildStart) => shardOf(keyOf(child)) },
+      inShard((turn, child: ChildStart) => void start(turn, child)),
+    ),
+    abandon: command({ key: inputs.named.key }, inShard(abandon)),
+    answer: command({ key: ({ run }: Answer) => shardOf(run) }, inShard(answer)),
+    reply: command(
+      { key: ({ run }: Address) => shardOf(run) },
+      inShard((turn, to: Address) => answer(turn, answerIn(turn, to))),
+    ),
+    enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
+    leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
   },
   queries: {
     inspect: query(inputs.named, ofRun(detailsOf)),

@@ -3,19 +3,22 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Refusal } from '../../index.ts';
 import { stored } from '../values.ts';
-import type { Cancel, Ending, Signal, Start } from './inputs.ts';
+import type { Cancel, Signal, Start } from './inputs.ts';
+import { addRun, arrive, endRun, endWait, lease, removeRun, setStatus, unkeep } from './runs.ts';
 import {
-  addRun,
-  arrive,
-  endRun,
-  endWait,
-  lease,
-  removeRun,
-  setStatus,
+  type Address,
+  type Ending,
+  isEnd,
+  isFinal,
+  isStop,
+  keyOf,
+  limits,
+  type Run,
+  type RunName,
+  sizeOf,
   type Turn,
-  unkeep,
-} from './runs.ts';
-import { isEnd, isFinal, isStop, keyOf, limits, type Run, sizeOf, undoPrefix } from './state.ts';
+  undoPrefix,
+} from './state.ts';
 import { endingOf } from './views.ts';
 
 export interface Started {
@@ -25,7 +28,10 @@ export interface Started {
   readonly ending?: Ending | undefined;
 }
 
-export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
+export function start(
+  turn: Turn,
+  given: Start & { readonly parent?: Address },
+): Started | Refusal<'OTHER_INPUT', undefined> {
   const { shard, context } = turn;
   const key = keyOf(given);
   const { value: input, size } = stored('the input', given.input);
@@ -48,6 +54,7 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
     size: sizeOf(key, size),
     waits: undefined,
     lossCount: 0,
+    ...(given.parent && { parent: given.parent }),
   };
   addRun(shard, run);
   if (given.leaseMs !== undefined) return { stamp: uid, token: lease(turn, run, given.leaseMs) };
@@ -75,6 +82,12 @@ export function signal(
     run.size += size;
   }
   return undefined;
+}
+
+/** The parent of a run has ended. */
+export function abandon(turn: Turn, name: RunName): void {
+  const run = turn.shard.runs.get(keyOf(name));
+  if (run !== undefined) cancel(turn, run, name);
 }
 
 export function cancel(turn: Turn, run: Run, { force }: Cancel): boolean {

@@ -1,10 +1,10 @@
 // How a run changes its status, and how what it waits for reaches it. These functions keep the
 // indexes of a shard, and every command goes through them.
 
-import { type CommandContext, type Schema, unchecked } from '../../index.ts';
-import type { Ending } from './inputs.ts';
+import { sendEnd } from './messages.ts';
 import {
   type Change,
+  type Ending,
   type EndStatus,
   type Entry,
   isStop,
@@ -16,24 +16,9 @@ import {
   type RunStatus,
   runStatuses,
   type Shard,
+  type Turn,
 } from './state.ts';
 import { endingOf } from './views.ts';
-
-export const events: {
-  /** The shard had no ready run of this workflow, and now has. */
-  readonly ready: Schema<string>;
-  /** Something has arrived for this run, which a worker holds. */
-  readonly arrived: Schema<string>;
-  readonly ended: Schema<Ending>;
-} = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
-
-export type Context = CommandContext<typeof events>;
-
-/** One command at work in its shard. */
-export interface Turn {
-  readonly shard: Shard;
-  readonly context: Context;
-}
 
 /** Every listener reads every event, so a larger result is left to those who ask for it. */
 const eventResultSizeMax = 4_096;
@@ -152,13 +137,14 @@ export function endRun(
   resultSize = 0,
 ): void {
   const { shard, context } = turn;
-  for (const { name, dueMs } of run.waits ?? [])
-    if (dueMs !== undefined) context.cancelTimer(run.uid + name);
+  const { waits = [] } = run;
+  for (const { name, dueMs } of waits) if (dueMs !== undefined) context.cancelTimer(run.uid + name);
   setStatus(turn, run, ending.status);
   run.waits = undefined;
   run.result = ending.result;
   run.error = ending.error;
   run.size += resultSize;
+  sendEnd(turn, run, waits);
   const event = endingOf(run) as Ending;
   const isPartial = resultSize > eventResultSizeMax;
   context.emit('ended', isPartial ? { ...event, result: undefined, isPartial } : event);

@@ -2,7 +2,11 @@
 // keys. A shard has the indexes of its own runs, so that one command takes or renews many of them.
 
 import { crc32 } from 'node:zlib';
+import { type CommandContext, type Schema, unchecked } from '../../index.ts';
 import type { Problem } from '../values.ts';
+
+/** By which messages find the service, whatever its name in the option `machines`. */
+export const serviceName = '_workflows';
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -58,6 +62,8 @@ export interface Change {
   /** The signal, service, workflow or place that is waited for, or the step that failed the run. */
   readonly target?: string | undefined;
   readonly command?: string | undefined;
+  /** The key of a call, or the id of a child. */
+  readonly key?: string | undefined;
   /** When a wait ends. A worker may give `afterMs` instead. */
   readonly dueMs?: number | undefined;
   readonly afterMs?: number | undefined;
@@ -152,6 +158,32 @@ export interface Shard {
 }
 
 export type State = Map<string, Shard>;
+
+/** How a run has ended. An event leaves out a large result. */
+export interface Ending {
+  readonly run: string;
+  readonly stamp: string;
+  readonly status: EndStatus;
+  readonly result?: unknown;
+  readonly isPartial?: boolean;
+  readonly error?: string | undefined;
+}
+
+export const events: {
+  /** The shard had no ready run of this workflow, and now has. */
+  readonly ready: Schema<string>;
+  /** Something has arrived for this run, which a worker holds. */
+  readonly arrived: Schema<string>;
+  readonly ended: Schema<Ending>;
+} = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
+
+export type Context = CommandContext<typeof events>;
+
+/** One command at work in its shard. */
+export interface Turn {
+  readonly shard: Shard;
+  readonly context: Context;
+}
 
 export function shardIn(state: State, key: string): Shard {
   const known = state.get(key);

@@ -1,7 +1,8 @@
 // What the queries of the service, and the answers to workers, show of runs.
 
-import type { Ending, Listing } from './inputs.ts';
+import type { Listing } from './inputs.ts';
 import {
+  type Ending,
   type Entry,
   isEnd,
   isStop,
@@ -39,6 +40,8 @@ export interface StepSummary {
   readonly sinceMs: number;
   /** When a sleep, a timeout or the wait for the next attempt ends. */
   readonly dueMs?: number | undefined;
+  /** The run of a child, as `WORKFLOW/ID`; the command of a call, as `SERVICE.NAME`. */
+  readonly target?: string | undefined;
   /** The attempts of a step that have failed. */
   readonly failureCount: number;
   readonly result?: unknown;
@@ -122,12 +125,18 @@ export function detailsOf(run: Run): RunDetails {
       status: state,
       sinceMs: entry.atMs,
       dueMs: entry.dueMs,
+      target: before?.target ?? targetOf(entry),
       failureCount: (before?.failureCount ?? 0) + Number(error !== undefined),
       result: state === 'done' ? entry.value : undefined,
       error: error?.message ?? before?.error,
     });
   }
   return { ...summaryOf(run), input: run.input, result: run.result, steps: [...steps.values()] };
+}
+
+function targetOf({ kind, target, command, key }: Entry): string | undefined {
+  if (kind === 'child') return `${target}/${key}`;
+  return kind === 'call' ? `${target}.${command}` : undefined;
 }
 
 const usualLimit = 100;

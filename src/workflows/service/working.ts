@@ -2,6 +2,7 @@
 
 import { ownProblem, stored } from '../values.ts';
 import type { Renew, Save, Take } from './inputs.ts';
+import { type Answer, keptOf, sendFor } from './messages.ts';
 import {
   endRun,
   endWait,
@@ -10,10 +11,9 @@ import {
   planCheck,
   setStatus,
   setTimer,
-  type Turn,
   takeArrived,
 } from './runs.ts';
-import { type Entry, isEnd, limits, nameOf, type Run, sizeOf } from './state.ts';
+import { type Entry, isEnd, limits, nameOf, type Run, sizeOf, type Turn } from './state.ts';
 import { type Claim, scriptOf, type Tail, tailOf } from './views.ts';
 
 export interface Taken {
@@ -88,12 +88,24 @@ export function save(turn: Turn, given: Save): Saved | undefined {
 function beginWait(turn: Turn, run: Run, wait: Entry): void {
   if (run.waits === undefined) run.waits = [wait];
   else run.waits.push(wait);
+  const error = sendFor(turn, run, wait);
+  if (error !== undefined)
+    return endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(wait.name, 0, error) });
   const at = run.signals?.findIndex(({ name }) => name === wait.target) ?? -1;
   const [signal] = wait.kind === 'signal' && at >= 0 ? (run.signals?.splice(at, 1) ?? []) : [];
   if (signal !== undefined) {
     run.size -= signal.size;
     endWait(turn, run, wait, { state: 'done', value: signal.value, size: signal.size });
   } else if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
+}
+
+/** An answer comes too late if the run has ended, or was retried. */
+export function answer(turn: Turn, given: Answer): void {
+  const run = turn.shard.runs.get(given.run);
+  const wait = run?.waits?.find(({ name }) => name === given.name);
+  if (run?.stamp !== given.stamp || wait === undefined) return;
+  const kept = keptOf(given);
+  endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, kept.size, kept.error) });
 }
 
 /** @returns for each lease whether something has arrived for its run; null if it is lost */

@@ -1,13 +1,12 @@
 // One attempt at a step: its context, its timeout, and the entry that tells how it has ended.
 
-import { createHash } from 'node:crypto';
 import { type Clock, KommanderError, type Timer } from '../../index.ts';
 import type { StepContext } from '../definition.ts';
 import { msOf } from '../options.ts';
-import { type Change, sizeOf, undoPrefix } from '../service/state.ts';
+import { type Change, sizeOf } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { problemOf, stored } from '../values.ts';
-import { presentStep, type Task } from './tasks.ts';
+import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 
 const defaults = { attempts: 5, backoff: 1_000 } as const;
 const backoffMsMax = 3_600_000;
@@ -58,9 +57,11 @@ export class Attempt {
         return signal();
       },
     };
-    presentStep.run(present, async () => await task.work?.(context)).finally(() => {
- present.task = undefined;
- })
+    presentStep
+      .run(present, async () => await task.work?.(context))
+      .finally(() => {
+        present.task = undefined;
+      })
       .then(
         (value) => end({ value }),
         (error: unknown) => end({ error }),
@@ -108,11 +109,4 @@ export class Attempt {
     this.#aborting ??= new AbortController();
     return this.#aborting;
   }
-}
-
-/** Providers take only short keys of ASCII. Runs outlast releases, so this must never change. */
-export function uniqueIdOf({ uid, repeats }: Script, name: string): string {
-  const step = name.startsWith(undoPrefix) ? name.slice(undoPrefix.length) : name;
-  const hash = createHash('sha256').update(`${uid} ${repeats?.get(step) ?? 0} ${name}`);
-  return hash.digest('hex').slice(0, 32);
 }

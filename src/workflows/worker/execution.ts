@@ -150,6 +150,10 @@ export class Execution {
         if (!attempt.task.undo && !isUndo(attempt.task))
           attempt.abort(new KommanderError('the run was cancelled', { code: 'ABORTED' }));
     if (this.#running.size + this.#ended.length + fresh.size > 0) return;
+    // Whether a call must be undone is known only from its answer.
+    if (this.#undos === undefined)
+      for (const { entry } of records.values())
+        if (entry.kind === 'call' && !isFinal(entry) && !isUndo(entry)) return;
     const positionOf = ({ name }: Task): number => records.get(name)?.position ?? 0;
     this.#undos ??= undoable
       .filter(({ name }) => records.get(name)?.entry.state === 'done')
@@ -162,8 +166,8 @@ export class Execution {
         if (!open.has(name)) this.replay.add(task.undo(value));
         return;
       }
-      if (entry.error)
-        this.#undoErrors.push(`the undo of "${task.name}" has failed: ${entry.error.message}`);
+      if (entry.state === 'failed')
+        this.#undoErrors.push(`the undo of "${task.name}" has failed: ${entry.error?.message}`);
       open.delete(name);
       this.#undos.pop();
     }
@@ -173,7 +177,9 @@ export class Execution {
     const { fresh, records } = this.replay;
     if (fresh.size === 0 || this.#host.isStopping || this.#isStale()) return;
     for (const task of fresh) {
-      const attempt = new Attempt(task, (records.get(task.name)?.failureCount ?? 0) + 1, (error) => this.replay.fail(error, task.name));
+      const attempt = new Attempt(task, (records.get(task.name)?.failureCount ?? 0) + 1, (error) =>
+        this.replay.fail(error, task.name),
+      );
       fresh.delete(task);
       this.#running.add(attempt);
       attempt.begin(this.#host.link.clock, this.claim, () => {
@@ -249,6 +255,6 @@ export class Execution {
 /** Another worker would meet these too, after it had run the steps again. */
 const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
 
-function isUndo({ name }: Task): boolean {
+function isUndo({ name }: { readonly name: string }): boolean {
   return name.startsWith(undoPrefix);
 }

@@ -4,10 +4,10 @@
 
 import { systemClock } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
-import { type Change, isFinal, isStop, limits, nameOf, undoPrefix } from '../service/state.ts';
+import { type Change, isFinal, isStop, limits, undoPrefix } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { errorOf, invalid, type Problem, problemOf, type Stored, stored } from '../values.ts';
-import { Answer, checkName, flowOf, placeName, presentStep, type Task } from './tasks.ts';
+import { Answer, checkName, flowOf, placeName, placeOf, presentStep, type Task } from './tasks.ts';
 
 export const taskLimits = {
   /** The steps and waits of one run. */
@@ -108,7 +108,9 @@ export class Replay {
     while (!this.isOver) {
       const entry = this.#nextOutcome();
       if (entry === undefined) break;
-      await (entry.state === 'done' ? this.#deliver(entry) : this.#deliverError(entry));
+      if (entry.state === 'failed') await this.#deliverError(entry);
+      else if (entry.error === undefined) await this.#deliver(entry);
+      else this.fail(`"${entry.name}": ${entry.error.message}`);
     }
     if (this.open.size === 0 && !this.isOver)
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
@@ -142,14 +144,18 @@ export class Replay {
     return answer;
   }
 
-  async #run({ run, input }: Script): Promise<void> {
+  async #run(script: Script): Promise<void> {
+    const workflow = this.#workflow;
     const flow = flowOf({
-      id: nameOf(run).id,
+      script,
       ask: (name, make) => this.#ask(name, make),
       hasPassed: (name) => !this.records.has(name) && this.#unasked.size > 0,
     });
     try {
-      const result = await this.#workflow.body(flow, stored('the input', input).value as never);
+      const { value: input } = stored('the input', script.input);
+      if (workflow.concurrency !== undefined && !flow.hasPassed(placeName))
+        await this.#ask(placeName, () => placeOf(workflow, input));
+      const result = await workflow.body(flow, input as never);
       this.#checkAwaited();
       this.result = stored('the result of the workflow', result);
     } catch (error) {

@@ -2,12 +2,15 @@
 // gets.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { createHash } from 'node:crypto';
 import * as v from 'valibot';
-import type { Flow, StepContext, StepOptions } from '../definition.ts';
+import { addressOf } from '../../index.ts';
+import type { Flow, StepContext, StepOptions, Workflow } from '../definition.ts';
 import { aDuration, aFlag, aFunction, checkOptions, msOf, type Rule, whole } from '../options.ts';
 import { stepName } from '../service/inputs.ts';
-import { type Change, type Kind, sizeOf, undoPrefix } from '../service/state.ts';
-import { invalid } from '../values.ts';
+import { type Change, type Kind, nameOf, sizeOf, undoPrefix } from '../service/state.ts';
+import type { Script } from '../service/views.ts';
+import { invalid, stored } from '../values.ts';
 
 /** A step, which the worker runs, or a wait, which the service ends. */
 export interface Task {
@@ -15,13 +18,18 @@ export interface Task {
   readonly kind: Kind;
   readonly work?: (context: StepContext) => unknown;
   readonly options?: StepOptions<never>;
-  readonly wait?: Pick<Change, 'target' | 'command' | 'value' | 'afterMs' | 'dueMs' | 'size'>;
+  readonly wait?: Pick<
+    Change,
+    'target' | 'command' | 'key' | 'value' | 'afterMs' | 'dueMs' | 'size'
+  >;
   /** Makes the task that undoes this one. */
   readonly undo?: ((result: unknown) => Task) | undefined;
 }
 
 /** The step within which the present code runs. What outlasts its attempt has no `task`. */
-export const presentStep = new AsyncLocalStorage<{ task: Task | undefined; readonly fail: (error: Error) => void } | undefined>();
+export const presentStep = new AsyncLocalStorage<
+  { task: Task | undefined; readonly fail: (error: Error) => void } | undefined
+>();
 
 /** A repeated step would repeat the command, and a receipt of an idempotency key lasts only minutes. */
 export function refuseInStep(command: string): void {
@@ -35,7 +43,7 @@ export function refuseInStep(command: string): void {
 }
 
 export interface Asker {
-  readonly id: string;
+  readonly script: Script;
   /** @param make throws for a mistake in the arguments */
   ask(name: string, make: () => Task): Promise<never>;
   hasPassed(name: string): boolean;
@@ -53,7 +61,7 @@ const waitRules: Record<string, Rule> = { timeout: aDuration, signal: [stepName,
 
 export function flowOf(asker: Asker): Flow {
   return {
-    id: asker.id,
+    id: nameOf(asker.script.run).id,
     step: (name, work, options) => asker.ask(name, () => stepOf(name, work, options)),
     sleep: (name, until) => asker.ask(name, () => sleepOf(name, until)),
     waitFor: (name, options = {}) =>
@@ -63,12 +71,45 @@ export function flowOf(asker: Asker): Flow {
         const afterMs = timeout === undefined ? undefined : msOf(timeout);
         return { name, kind: 'signal', wait: { target, afterMs, size: sizeOf(name) } };
       }),
+    call: (name, command, input, options = {}) =>
+      asker.ask(name, () => {
+        checkOptions(`the call "${name}"`, options, { undo: aFunction });
+        const undo = options.undo && callOf(undoPrefix + name, options.undo, input);
+        return { ...callOf(name, command, input), undo: undo && (() => undo) };
+      }),
+    child: (name, workflow, input) =>
+      asker.ask(name, () => {
+        if (workflow?.kind !== 'workflow') throw invalid(`the child "${name}" needs a workflow`);
+        const address = { target: workflow.name, key: uniqueIdOf(asker.script, name) };
+        return { name, kind: 'child', wait: { ...address, ...messageOf(name, input) } };
+      }),
     hasPassed: (name) => asker.hasPassed(name),
   };
 }
 
-/** Begins the name of the wait for a limit of concurrency. */
-export const placeName = 'place:';
+/** The name of the wait for a limit of concurrency. */
+export const placeName = 'concurrency:';
+
+export function placeOf({ name, concurrency, concurrencyKey }: Workflow, input: unknown): Task {
+  const key = concurrencyKey === undefined ? '-' : concurrencyKey(input as never);
+  if (!v.is(stepName, key))
+    throw invalid('concurrencyKey must return a text of 1 to 200 characters');
+  const wait = { target: `${name}/${key}`, value: concurrency, size: sizeOf(placeName) };
+  return { name: placeName, kind: 'place', wait };
+}
+
+function callOf(name: string, given: unknown, input: unknown): Task {
+  const { service: target, command, key } = addressOf(given, input);
+  return { name, kind: 'call', wait: { target, command, key, ...messageOf(name, input) } };
+}
+
+/** What the addresses of a message count. */
+const envelopeSize = 512;
+
+function messageOf(name: string, input: unknown): Pick<Change, 'value' | 'size'> {
+  const { value, size } = stored(`the input of "${name}"`, input);
+  return { value, size: size + envelopeSize };
+}
 
 /** @throws INVALID_ARGUMENT */
 export function checkName(name: unknown): void {
@@ -97,6 +138,13 @@ function sleepOf(name: string, until: unknown): Task {
   const ms = isDate ? Math.min(Math.max(0, Number(until)), 2 ** 50) : msOf(until);
   if (Number.isNaN(ms)) throw invalid(`the sleep "${name}" needs a Date, or ${aDuration[1]}`);
   return { name, kind: 'sleep', wait: { [isDate ? 'dueMs' : 'afterMs']: ms, size: sizeOf(name) } };
+}
+
+/** Providers take only short keys of ASCII. Runs outlast releases, so this must never change. */
+export function uniqueIdOf({ uid, repeats }: Script, name: string): string {
+  const step = name.startsWith(undoPrefix) ? name.slice(undoPrefix.length) : name;
+  const hash = createHash('sha256').update(`${uid} ${repeats?.get(step) ?? 0} ${name}`);
+  return hash.digest('hex').slice(0, 32);
 }
 
 /** A promise that knows whether somebody waits for it. */

@@ -1,0 +1,98 @@
+// The bounds of the service, reached on one replica without a node, and those of a run's function.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { defineWorkflow } from '../../src/workflows/index.ts';
+import { cancel, retry, signal, start } from '../../src/workflows/service/operating.ts';
+import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
+import { check, due, review, take } from '../../src/workflows/service/working.ts';
+import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
+
+function newTurn(): Turn {
+  const ignore = (): void => {};
+  const context = {
+    ...{ timeMs: 0, newId: () => 'uid', random: () => 0, refuse: assert.fail },
+    ...{ emit: ignore, setTimer: ignore, cancelTimer: ignore },
+  };
+  return { shard: shardIn(new Map(), ''), context: context as never };
+}
+
+function started(turn: Turn, id: string, input?: unknown): Run {
+  start(turn, { workflow: 'w', id, input });
+  return turn.shard.runs.get(`w/${id}`) as Run;
+}
+
+test('the oldest finished runs are dropped, by their number and by their size', () => {
+  const turn = newTurn();
+  const end = (id: string, input?: unknown) =>
+    cancel(turn, started(turn, id, input), { workflow: 'w', id });
+  for (let at = 0; at <= limits.keptCountMax; at++) end(`${at}`);
+  assert.deepEqual(
+    [turn.shard.runs.size, turn.shard.runs.has('w/0')],
+    [limits.keptCountMax, false],
+  );
+  for (let at = 0; at < 20; at++) end(`large ${at}`, 'x'.repeat(250_000));
+  assert.equal(turn.shard.lines.get('w')?.counts.cancelled, 16);
+});
+
+test('a run keeps a bounded number of signals', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const send = () => signal(turn, run, { workflow: 'w', id: 'a', name: 's' });
+  for (let at = 0; at < limits.signalsMax; at++) send();
+  assert.throws(send, /TOO_MANY_SIGNALS/);
+});
+
+test('a run that loses ten workers in a row is stuck until it is retried', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  for (let at = 0; at < limits.lossesMax; at++) {
+    due(turn, { run: run.key, name: '' });
+    const { claims } = take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
+    assert.equal(claims[0]?.wasLost, at > 0);
+    for (const _ of [1, 2, 3]) check(turn);
+  }
+  review(turn);
+  assert.equal(run.status, 'stuck');
+  retry(turn, run);
+  assert.equal(run.status, 'ready');
+});
+
+for (const [size, count] of [
+  [0, taskLimits.countMax],
+  [1_048_576, 17],
+] as const)
+  test(`an endless loop fails after ${count} steps of ${size} bytes`, async () => {
+    const endless = defineWorkflow('w', async (flow) => {
+      for (let at = 0; ; at++) await flow.step(`${at}`, () => {});
+    });
+    const replay = new Replay(endless, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
+    for (let at = 0; at < count; at++)
+      replay.note({ name: `${at}`, kind: 'step', state: 'done', size });
+    await replay.advance();
+    assert.match(replay.mistake?.error.message ?? '', /divide the work among several runs/);
+  });
+
+// The runner of the tests would take the rejection for its own.
+test('a rejection that a function leaves unhandled fails its run, and not the process (slow)', async () => {
+  const from = (file: string): string =>
+    new URL(`../../src/workflows/${file}`, import.meta.url).href;
+  const program = `
+    const { Replay } = await import('${from('worker/replay.ts')}');
+    const body = async (flow) => {
+      ['a'].forEach(async (name) => await flow.step(name, () => {}));
+      await flow.sleep('nap', 1);
+    };
+    const replay = new Replay({ body }, { run: 'w/a' });
+    replay.note({ name: 'a', kind: 'step', state: 'failed', error: { name: 'Error', message: 'no' } });
+    await replay.advance();
+    console.log(replay.mistake.error.message, process.listenerCount('unhandledRejection'));`;
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    '--input-type=module',
+    '-e',
+    program,
+  ]);
+  assert.match(stdout, /^"a" has failed \(no\) while nothing awaited it.* 0\n$/);
+});
