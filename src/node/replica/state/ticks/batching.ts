@@ -67,7 +67,7 @@ export function newBatching(): Batching {
   };
 }
 
-/** The partitions of a node that may hold messages. Invariant: there is a timer if there are any. */
+/** The partitions that may hold messages. Invariant: there is a timer if there are any. */
 export interface Batches<Holder> {
   readonly holders: Set<Holder>;
   timer: Timer | undefined;
