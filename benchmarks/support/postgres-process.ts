@@ -37,8 +37,8 @@ const leaseReadsPerTurn = 16;
 const schema = `CREATE TABLE accounts (account TEXT PRIMARY KEY, balance INTEGER);
   CREATE TABLE payments (account TEXT, id INTEGER, amount INTEGER, PRIMARY KEY (account, id))`;
 
-const byAccount = { input: v.string(), key: (account: string) => account, public: true } as const;
-const byPayment = { input: Payment, key: ({ account }: Payment) => account, public: true } as const;
+const byAccount = { input: v.string(), key: (account: string) => account };
+const byPayment = { input: Payment, key: ({ account }: Payment) => account };
 
 answerAsSide(async (opening) => {
   const { side, library, node: settings, urls = [] } = opening;
@@ -55,7 +55,8 @@ answerAsSide(async (opening) => {
     const node = await kommander.openNode({ ...options, machines: { bank } });
     return { node, ...loadsOf(node.service(bank)) };
   }
-  const bank = inMemory(kommander);
+  // 0.3.0 does not know this option.
+  const bank = inMemory(kommander, side === 'client' ? { public: true } : {});
   const node = await kommander.openNode({ ...options, machines: { bank } });
   return { node, ...loadsOf(node.service(bank)) };
 });
@@ -80,15 +81,16 @@ function loadsOf(bank: Bank): Opened {
   };
 }
 
-function inMemory({ command, defineMachine, query }: typeof Kommander) {
+function inMemory({ command, defineMachine, query }: typeof Kommander, access: { public?: true }) {
+  const ofAccount = { ...byAccount, ...access };
   return defineMachine({
     initial: () => new Map<string, { balance: number; payments: Map<number, number> }>(),
     keyed: true,
     commands: {
-      open: command(byAccount, (state, account) => {
+      open: command(ofAccount, (state, account) => {
         state.set(account, { balance: credit, payments: new Map() });
       }),
-      pay: command(byPayment, (state, { account, id, amount }) => {
+      pay: command({ ...byPayment, ...access }, (state, { account, id, amount }) => {
         const found = state.get(account);
         if (found === undefined || found.balance < amount) return false;
         found.balance -= amount;
@@ -96,7 +98,7 @@ function inMemory({ command, defineMachine, query }: typeof Kommander) {
         return true;
       }),
     },
-    queries: { balance: query(byAccount, (state, account) => state.get(account)?.balance) },
+    queries: { balance: query(ofAccount, (state, account) => state.get(account)?.balance) },
   });
 }
 

@@ -59,7 +59,8 @@ export async function runContest(contest: Contest): Promise<void> {
     const sides: Side[] = [];
     for (const side of names) {
       if (side !== peerName) {
-        for (const { suffix, library } of releases) {
+        // The client of 0.3.0 cannot call services.
+        for (const { suffix, library } of side === 'client' ? releases.slice(0, 1) : releases) {
           const data = resolve(root, `${sides.length}`);
           const processes = await openCluster(start, { side, library, data });
           sides.push({ name: side + suffix, processes });
