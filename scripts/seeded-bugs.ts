@@ -52,6 +52,7 @@ function writeSeed({ id, model }: SeededBug, seed: number): void {
     skips: 'skip-bugs',
     databases: 'database-bugs',
     backups: 'backup-bugs',
+    bank: 'message-bugs',
     'continuous-backups': 'backup-bugs',
   };
   const name = model === undefined ? 'catalogue' : (own[model] ?? 'model-bugs');

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createClient } from '../../src/client/index.ts';
+import { createClient } from '../../src/client/with-recipes.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
 import { audit, bankIn, firstBalance } from '../support/bank.ts';
 import { namedCluster } from '../support/named-cluster.ts';
@@ -30,7 +30,10 @@ const chain = defineMachine({
       if (key === 'bad') throw new TypeError('a bug');
       return key === 'refused' ? refuse('NO') : void state.set(key, 'marked');
     }),
-    undo: command(byKey, (state, _key, { key, refusal }) => void state.set(key, `${refusal?.code}`)),
+    undo: command(
+      byKey,
+      (state, _key, { key, refusal }) => void state.set(key, `${refusal?.code}`),
+    ),
   },
   queries: { all: query({ combine: (parts: object[][]) => parts.flat() }, (state) => [...state]) },
 });
@@ -78,13 +81,24 @@ test('a recovery lists the messages of which it keeps only one side, and later o
   await cluster.makeLeader('a', lostId);
   cluster.network.dropWhen(
     ({ to, frame }) =>
-      to === 'c' && frame.items.some((item) => item.kind === 'raft' && item.partitionId === lostId && item.message.type === 'appendEntries' && item.message.entries.length > 0),
+      to === 'c' &&
+      frame.items.some(
+        (item) =>
+          item.kind === 'raft' &&
+          item.partitionId === lostId &&
+          item.message.type === 'appendEntries' &&
+          item.message.entries.length > 0,
+      ),
   );
   const waiting = { waitForMessages: true };
   await cluster.drive(node.service(bank).transfer({ from: 'k0', to: kept, amount: 1 }, waiting));
   await cluster.drive(node.service(bank).transfer({ from: kept, to: 'k0', amount: 2 }, waiting));
   await cluster.run(3 * electionMs);
-  await using fresh = nodeCluster({ nodes: 1, machine: undefined, settings: { machines: { bank } } });
+  await using fresh = nodeCluster({
+    nodes: 1,
+    machine: undefined,
+    settings: { machines: { bank } },
+  });
   const { unsettledMessages } = await recoverInto(fresh, await storesOf(cluster, 'c'));
   assert.deepEqual(
     unsettledMessages.map(({ lost, from, to }) => [lost, from, to]),
@@ -108,7 +122,8 @@ test('partitions that are both full of messages for each other go on', async () 
       commands: {
         bounce(state, rests: number[], { send }) {
           state.count += 1;
-          for (const rest of rests) send({ service: other, command: 'bounce' }, rest ? [rest - 1] : []);
+          for (const rest of rests)
+            send({ service: other, command: 'bounce' }, rest ? [rest - 1] : []);
         },
       },
       queries: { count: (state) => state.count },
@@ -117,7 +132,7 @@ test('partitions that are both full of messages for each other go on', async () 
   await using cluster = await namedCluster({ machines: { ping, pong } }, { nodes: 1 });
   const both = [ping, pong].map((each) => cluster.node('a').service(each));
   await cluster.drive(Promise.all(both.map(({ count }) => count())));
-  await cluster.drive(Promise.all(both.map(({ bounce }) => bounce(new Array(300).fill(2)))));
+  await cluster.drive(Promise.all(both.map(({ bounce }) => bounce(new Array<number>(300).fill(2)))));
   await cluster.run(10 * electionMs);
   assert.deepEqual(await cluster.drive(Promise.all(both.map(({ count }) => count()))), [901, 901]);
 });
@@ -125,9 +140,10 @@ test('partitions that are both full of messages for each other go on', async () 
 test('callers of the port wait for messages and their answers, also in a worker thread (slow)', async () => {
   await using cluster = await portCluster({ a: { machines: { chain }, worker: true } });
   const all = async () => Object.fromEntries((await cluster.node('a').service(chain).all()) as []);
-  await using client = createClient({ urls: [cluster.url('a')], token: portTokens.full });
+  const client = createClient({ urls: [cluster.url('a')], token: portTokens.full });
   await client.service<typeof chain>('chain').try('client', { waitForMessages: true });
   assert.deepEqual(await all(), { client: 'NO' });
+  await client.close();
   const post = (wait: string) =>
     fetch(`${cluster.url('a')}/v1/services/chain/try?wait-for-messages=${wait}`, {
       method: 'POST',

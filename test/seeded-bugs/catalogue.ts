@@ -5,7 +5,6 @@
 import { backupBugs } from './backup-bugs.ts';
 import type { SeededBug } from './bug.ts';
 import { databaseBugs } from './database-bugs.ts';
-import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
 
@@ -597,6 +596,5 @@ export const seededBugs: readonly SeededBug[] = [
   ...modelBugs,
   ...skipBugs,
   ...backupBugs,
-  ...messageBugs,
   ...databaseBugs,
 ];

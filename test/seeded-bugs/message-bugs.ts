@@ -2,31 +2,37 @@
 
 import type { SeededBug } from './bug.ts';
 
-const run = { profile: 'ranges', model: 'bank', seed: 1 } as const;
-
 export const messageBugs: readonly SeededBug[] = [
   {
-    ...run,
     id: 'message-runs-again',
     says: 'A receiver runs a message that it has had.',
+    profile: 'ranges',
+    model: 'bank',
+    seed: 1,
     places: [{ function: 'isReceived', beside: 'raised', change: { returns: 'false' } }],
   },
   {
-    ...run,
     id: 'split-forgets-receipts',
     says: 'The parts of a split do not know which messages they have received.',
+    profile: 'ranges',
+    model: 'bank',
+    seed: 1,
     places: [{ function: 'splitMessageMarks', change: { property: 'receipts', is: '[]' } }],
   },
   {
-    ...run,
     id: 'refusal-is-not-answered',
     says: 'The sender of a message never learns of its refusal.',
+    profile: 'ranges',
+    model: 'bank',
+    seed: 1,
     places: [{ function: 'receive', beside: 'unsentAnswers', change: { without: 'answer' } }],
   },
   {
-    ...run,
     id: 'wait-ends-before-messages',
     says: 'A caller that waits for its messages is answered before they have run.',
+    profile: 'ranges',
+    model: 'bank',
+    seed: 1,
     places: [{ function: 'settleWaits', change: { replace: '>', by: '!==' } }],
   },
 ];

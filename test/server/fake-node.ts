@@ -153,6 +153,9 @@ export function fakeService(partitionCount = 2): FakeService {
     failedEvents: needsRealNode,
     retryFailedEvent: needsRealNode,
     removeFailedEvent: needsRealNode,
+    failedMessages: needsRealNode,
+    retryFailedMessage: needsRealNode,
+    removeFailedMessage: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     entries() {

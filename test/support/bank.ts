@@ -26,7 +26,7 @@ type Numbered = Transfer & { readonly serial: number };
 
 const keepings = {
   memory: {
-    definition: { initial: () => new Map(), keyed: true },
+    definition: { initial: () => new Map<string, Account>(), keyed: true },
     all: (state: Map<string, Account>) => [...state.values()],
     get: (state: Map<string, Account>, key: string) => state.get(key),
     set: (state: Map<string, Account>, key: string, account: Account) => state.set(key, account),

@@ -39,7 +39,11 @@ import {
   encodeCall,
   inputAt,
 } from '../../typed/service/formats.ts';
-import { decodeMessageStep, encodeMessageStep, messagesType } from '../../typed/service/messages/formats.ts';
+import {
+  decodeMessageStep,
+  encodeMessageStep,
+  messagesType,
+} from '../../typed/service/messages/formats.ts';
 import { parsedFor } from '../../typed/service/messages/outbox.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
 import {

@@ -102,7 +102,7 @@ export interface Service<
     readonly name?: string;
     readonly publicEvents?: readonly Public[];
   };
-  /** These three are for the definition of the next version; commands also for `send` and timers. */
+  /** These three are for the next version's definition; commands also for `send` and timers. */
   readonly commands: Commands;
   readonly queries: Queries;
   readonly events: Events;

@@ -1,5 +1,5 @@
-// Messages between keys: accounts transfer money, which a receiver may refuse. The sum must be exact
-// at rest, and in every backup once the messages of its cut have run.
+// Messages between keys: accounts transfer money, which a receiver may refuse. The sum must be
+// exact at rest, and in every backup once the messages of its cut have run.
 
 import { must } from '../../../src/base/assert.ts';
 import { ByteReader } from '../../../src/base/bytes.ts';
