@@ -31,6 +31,8 @@ interface Reader {
 
 test('a reader builds the wallet, runs it on three processes, deploys a second version and undoes a mistake', {
   skip: skipWithout('bash', 'curl'),
+  // A dozen nodes start in turn, which takes long on a busy computer.
+  timeout: 240_000,
 }, async () => {
   await inDirectory(async (cwd) => {
     const ports = await freePorts(8);
