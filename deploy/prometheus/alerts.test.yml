@@ -242,6 +242,8 @@ tests:
         values: 1x4
       - series: kommander_findings{job="k", node_id="a", cause="schedule-failed", severity="warning"}
         values: 1x4
+      - series: kommander_findings{job="k", node_id="a", cause="messages-waiting", severity="warning"}
+        values: 1x4
       - series: kommander_findings{job="k", node_id="a", cause="queue-paused", severity="info"}
         values: 1x4
     promql_expr_test:
@@ -250,6 +252,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="KommanderJobsFailed"}', value: 1 }
           - { labels: '{alertname="KommanderJobsWaiting"}', value: 1 }
+          - { labels: '{alertname="KommanderMessagesStuck"}', value: 1 }
           - { labels: '{alertname="KommanderQueuesNearlyFull"}', value: 1 }
           - { labels: '{alertname="KommanderScheduleOverdue"}', value: 1 }
           - { labels: '{alertname="KommanderScheduleFailed"}', value: 1 }

@@ -74,6 +74,13 @@ groups:
         annotations:
           summary: A consumer does not keep up with its events, or has lost some
           description: *explain
+      # kommander_messages names the service.
+      - alert: KommanderMessagesStuck
+        expr: max by (job, cause, severity) (kommander_findings{cause=~"messages-waiting|messages-failed"}) > 0
+        for: 1m
+        annotations:
+          summary: Messages do not arrive, or have failed and wait to be retried or removed
+          description: *explain
       # kommander_queue_jobs names the queue.
       - alert: KommanderJobsFailed
         expr: max by (job, cause, severity) (kommander_findings{cause="jobs-failed"}) > 0
@@ -149,6 +156,7 @@ groups:
             cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
             cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed",
             cause!~"jobs-failed|jobs-waiting|queues-nearly-full|schedule-overdue|schedule-failed",
+            cause!~"messages-waiting|messages-failed",
             cause!~"consumer-stuck|consumer-overtaken|backup-behind"
           }) > 0
         for: 2m

@@ -77,8 +77,8 @@ export interface CommandContext<Events = unknown> {
    */
   readonly caller?: string | undefined;
   /**
-   * In a command that runs as `onRefusal` or `onReply`: what the receiver has given to `refuse`, or else the code
-   * of an error, such as COMMAND_FAILED.
+   * In a command that runs as `onRefusal` or `onReply`: what the receiver has given to `refuse`,
+   * or else the code of an error, such as COMMAND_FAILED.
    */
   readonly refusal?: { readonly code: string; readonly details: unknown } | undefined;
   /** In a command that runs as `onReply`: what the receiver has returned. */
