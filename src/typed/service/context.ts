@@ -182,7 +182,7 @@ export class Context implements CommandContext {
     this.#effectLength += length;
     if (this.#effects.length === countMax || this.#effectLength > lengthMax)
       throw new RangeError(
-        `a command may have ${countMax} events, messages and changes of timers, with ${lengthMax} characters of data together; divide its work`,
+        `a command may have ${countMax} events and changes of timers, messages included, with ${lengthMax} characters of data together; divide its work`,
       );
     this.#effects.push(effect);
   }
