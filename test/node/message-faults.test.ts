@@ -132,7 +132,9 @@ test('partitions that are both full of messages for each other go on', async () 
   await using cluster = await namedCluster({ machines: { ping, pong } }, { nodes: 1 });
   const both = [ping, pong].map((each) => cluster.node('a').service(each));
   await cluster.drive(Promise.all(both.map(({ count }) => count())));
-  await cluster.drive(Promise.all(both.map(({ bounce }) => bounce(new Array<number>(300).fill(2)))));
+  await cluster.drive(
+    Promise.all(both.map(({ bounce }) => bounce(new Array<number>(300).fill(2)))),
+  );
   await cluster.run(10 * electionMs);
   assert.deepEqual(await cluster.drive(Promise.all(both.map(({ count }) => count()))), [901, 901]);
 });

@@ -178,6 +178,34 @@ test('messages wait for their service and its version, and refuse only the comma
   assert.deepEqual(await causesAt(node), []);
 });
 
+test('behind 256 senders that wait, the others wait too, and an input has a limit', async () => {
+  const crowd = defineMachine({
+    name: 'crowd',
+    initial: () => ({}),
+    commands: {
+      ask: command({ key: (from: string) => from }, (_state, from, { send }) => {
+        const text = from === 'long' ? 'x'.repeat(65_536) : from;
+        send(from === 'last' ? first.commands.pin : second.commands.nail, { to: 'x', text });
+      }),
+    },
+  });
+  const machines = { crowd, board: second };
+  await using cluster = await testCluster({ nodes: 1, machines, holdVersions: { board: 1 } });
+  const { ask } = cluster.node().service(crowd);
+  await assert.rejects(ask('long'), /may have 65536 characters/);
+  await Promise.all(Array.from({ length: 255 }, (_, at) => ask(`${at}`)));
+  await ask('last', { waitForMessages: true });
+  await ask('255');
+  await ask('last');
+  await cluster.settle();
+  assert.deepEqual(await cluster.node().service(second).notes('x'), ['last']);
+  const node = await cluster.restart('a', { holdVersions: undefined });
+  await cluster.advance(2_000);
+  // The second version has no `pin`.
+  assert.equal((await node.service(second).notes('x')).length, 257);
+  assert.equal((await node.failedMessages(second)).length, 1);
+});
+
 test('a command sends a job to a queue', async () => {
   await using cluster = await testCluster({
     nodes: 1,

@@ -38,7 +38,7 @@ import type { Api } from '../state/context.ts';
 import type { Lane, Relay } from '../state/messages.ts';
 
 /** Each hash that waits costs the receiver a mark. Beyond so many, all later messages wait too. */
-export const heldCountMax = 256;
+const heldCountMax = 256;
 const batchBytesMax = 262_144;
 /** Election timeouts between two attempts of held messages, each of which may be a write. */
 const pauseElectionsMax = 8;
