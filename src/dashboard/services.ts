@@ -19,7 +19,9 @@ const troubles = {
 export function servicesView(cluster: ClusterOverview): TemplateResult | typeof nothing {
   const { services = [] } = cluster;
   if (services.length === 0) return nothing;
-  const calls = Map.groupBy(callRows(state.reports, cluster), ({ machine }) => machine);
+  // Most commands of the workflows run only for timers and messages, and are never called.
+  const rows = callRows(state.reports, cluster).filter(({ machine, count }) => count > 0 || machine !== 'workflows');
+  const calls = Map.groupBy(rows, ({ machine }) => machine);
   return html`<section>
     <header><h2>Services</h2></header>
     ${services.map((service) => card(service, calls.get(service.machine) ?? []))}

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { until, workflowCluster } from './support.ts';
+import { reached, until, workflowCluster } from './support.ts';
 
 test('a worker that is cut off is aborted before another goes on, and writes nothing (slow)', async (t) => {
   const cluster = await workflowCluster(3);
@@ -40,4 +40,25 @@ test('a worker that is cut off is aborted before another goes on, and writes not
   const stale = { run: `order/${id}`, token: 1, changes: [], status: 'completed' } as const;
   assert.equal(await cluster.node('a').service(workflowMachine).save(stale), undefined);
   assert.equal(await a.result('order', id), 'b');
+});
+
+test('a step that was lost with its worker runs again before a cancellation undoes it (slow)', async (t) => {
+  const cluster = await workflowCluster(1);
+  t.after(() => cluster.close());
+  const log: string[] = [];
+  const charge = defineWorkflow('charge', (flow) =>
+    flow.step('a', ({ idempotencyKey }) => log.push(idempotencyKey) > 1 || new Promise(() => {}), {
+      undo: () => log.push('refund'),
+    }),
+  );
+  const flows = openWorkflows(cluster.node());
+  const first = flows.work([charge]);
+  const id = await flows.start(charge);
+  await until(cluster, () => log.length > 0);
+  await first.stop({ timeoutMs: 0 });
+  await flows.cancel(charge, id);
+  flows.work([charge]);
+  await cluster.advance(8_000);
+  await reached({ cluster, flows }, [charge, id], 'cancelled');
+  assert.deepEqual(log, [log[0], log[0], 'refund']);
 });

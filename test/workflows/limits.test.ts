@@ -9,6 +9,7 @@ import { cancel, retry, signal, start } from '../../src/workflows/service/operat
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
 import { check, due, review, take } from '../../src/workflows/service/working.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
+import { quickStart } from '../support/quick-start.ts';
 
 function newTurn(): Turn {
   const ignore = (): void => {};
@@ -90,7 +91,7 @@ test('a rejection that a function leaves unhandled fails its run, and not the pr
     await replay.advance();
     console.log(replay.mistake.error.message, process.listenerCount('unhandledRejection'));`;
   const { stdout } = await promisify(execFile)(process.execPath, [
-    '--input-type=module',
+    quickStart, '--input-type=module',
     '-e',
     program,
   ]);

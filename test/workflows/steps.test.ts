@@ -11,6 +11,7 @@ import {
   type Workflows,
   workflowMachine,
 } from '../../src/workflows/index.ts';
+import { parkedLimits } from '../../src/workflows/worker/worker.ts';
 import { aborted, reached, until, workflowCluster } from './support.ts';
 
 const dayMs = 86_400_000;
@@ -299,6 +300,21 @@ test('a deployment that renames a step is found by check, and strands no run for
   await flows.signal(...run, 'shipped');
   await flows.result(...run);
   assert.deepEqual(ran, ['charge']);
+});
+
+test('a worker keeps the functions of a bounded number of waiting runs (slow)', async () => {
+  let startCount = 0;
+  const workflow = working(async (flow) => {
+    startCount += 1;
+    await flow.waitFor('go');
+  });
+  const run = [workflow, await flows.start(workflow)] as const;
+  await reached({ cluster, flows }, run, 'waiting');
+  const others = await Promise.all(Array.from({ length: parkedLimits.countMax }, () => flows.start(workflow)));
+  await until(cluster, async () => (await flows.counts()).some(({ waiting }) => waiting > others.length));
+  await flows.signal(...run, 'go');
+  await flows.result(...run);
+  assert.equal(startCount, parkedLimits.countMax + 2);
 });
 
 test('a worker keeps to its concurrency, and runs are listed in pages', async () => {
