@@ -1,5 +1,6 @@
-// A wallet in two versions: transfers between accounts, unique e-mail addresses, and a checkout that
-// pays, books a parcel and waits for it. Start a, b and c with a port each; later restart them with 2.
+// A wallet in two versions: transfers between accounts, unique e-mail addresses, and a checkout
+// that pays, books a parcel and waits for it. Start a, b and c with a port each; later restart them
+// with version 2.
 //
 //   npm run build && node examples/wallet.ts a 7141 1
 //   npx kommander call wallet open '{"account":"ada","email":"ada@example.com"}' --url http://127.0.0.1:7141

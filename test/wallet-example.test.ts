@@ -135,9 +135,11 @@ test('the wallet example counts every cent once through killed processes, splits
 }, async (t) => {
   assert.ok(read('examples/wallet.ts').split('\n').length < 150);
   const children = new Map<string, ChildProcess>();
-  await inDirectory((directory) =>
-    play(t, directory, children).finally(() =>
-      Promise.all(Array.from(children.values(), (child) => child.kill('SIGKILL') && endOf(child))),
-    ),
-  );
+  await inDirectory(async (directory) => {
+    try {
+      await play(t, directory, children);
+    } finally {
+      for (const child of children.values()) if (child.kill('SIGKILL')) await endOf(child);
+    }
+  });
 });

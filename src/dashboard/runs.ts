@@ -103,7 +103,9 @@ function panelView({ question, list, run, error }: RunPanel): TemplateResult {
 function runView(question: RunQuestion, run: RunSummary | RunDetails): TemplateResult {
   const { id, status, error, waitsFor } = run;
   const facts = [
-    verbs[status].includes('Remove') ? `${status} ${age(state.nowMs - run.sinceMs)} ago` : `${status} for ${age(state.nowMs - run.sinceMs)}`,
+    verbs[status].includes('Remove')
+      ? `${status} ${age(state.nowMs - run.sinceMs)} ago`
+      : `${status} for ${age(state.nowMs - run.sinceMs)}`,
     `started ${age(state.nowMs - run.startedAtMs)} ago`,
     waitsFor && `waits for “${waitsFor}”`,
   ];

@@ -20,7 +20,9 @@ export function servicesView(cluster: ClusterOverview): TemplateResult | typeof 
   const { services = [] } = cluster;
   if (services.length === 0) return nothing;
   // Most commands of the workflows run only for timers and messages, and are never called.
-  const rows = callRows(state.reports, cluster).filter(({ machine, count }) => count > 0 || machine !== 'workflows');
+  const rows = callRows(state.reports, cluster).filter(
+    ({ machine, count }) => count > 0 || machine !== 'workflows',
+  );
   const calls = Map.groupBy(rows, ({ machine }) => machine);
   return html`<section>
     <header><h2>Services</h2></header>

@@ -23,8 +23,8 @@ export interface MachineFinding {
 }
 
 /**
- * The metric `kommander.service.gauge` has the sum over a node's replicas, with the name and further
- * texts as its label. The machines that come with Kommander name metrics of their own.
+ * The metric `kommander.service.gauge` has the sum over a node's replicas, with the name and
+ * further texts as its label. The machines that come with Kommander name metrics of their own.
  */
 export type Gauge = readonly [name: string, value: number, ...labelValues: string[]];
 

@@ -61,7 +61,9 @@ type Given<Input, Options> = undefined extends Input
   ? [input?: Input, options?: Options]
   : [input: Input, options?: Options];
 
-/** A call that names a run fails with COMMAND_REFUSED and the refusal NO_SUCH_RUN if none is kept. */
+/**
+ * A call that names a run fails with COMMAND_REFUSED and the refusal NO_SUCH_RUN if none is kept.
+ */
 export interface Workflows extends AsyncDisposable {
   /** Starts a worker. Start one in every process that is to share the work. */
   work(workflows: readonly Workflow[], options?: WorkerOptions): Worker;

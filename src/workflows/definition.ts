@@ -56,7 +56,8 @@ export interface Flow {
   ): Promise<Awaited<Result>>;
   sleep(this: void, name: string, until: Duration | Date): Promise<void>;
   /**
-   * The data of the next signal with this name, or with the name `signal`. It may have come earlier.
+   * The data of the next signal with this name, or with the name `signal`. It may have come
+   * earlier.
    *
    * @throws WAIT_TIMEOUT
    */
@@ -66,8 +67,8 @@ export interface Flow {
     options?: { readonly timeout?: Duration; readonly signal?: string },
   ): Promise<Data>;
   /**
-   * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The service
-   * needs a `name`. `undo` is a command that takes the same input.
+   * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The
+   * service needs a `name`. `undo` is a command that takes the same input.
    *
    * @throws COMMAND_REFUSED with the code in `details.refusal`, and the details as `cause`
    */

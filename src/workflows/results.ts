@@ -41,7 +41,7 @@ export class Results {
         if (waiters.size === 0) this.#forget(run);
         timer?.cancel();
         signal?.removeEventListener('abort', onAbort);
-        if ('thrown' in ending) reject(ending.thrown as Error);
+        if ('thrown' in ending) reject(ending.thrown);
         else if (ending.status === 'completed') resolve(stored('the result', ending.result).value);
         else reject(failureOf(ending));
       };

@@ -73,7 +73,7 @@ export function problemOf(thrown: unknown): Problem {
   try {
     const texts: string[] = [];
     for (let each = thrown; texts.length < 4 && (each ?? texts[0] === undefined); ) {
-      const { message = each, cause } = Object(each) as Error;
+      const { message = each, cause } = Object(each) as { message?: unknown; cause?: unknown };
       if (texts.length === 0 || typeof message === 'string') texts.push(String(message));
       each = message === each ? undefined : cause;
     }

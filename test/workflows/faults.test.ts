@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { KommanderError } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
@@ -15,7 +16,9 @@ test('a worker that is cut off is aborted before another goes on, and writes not
       await flow.step('first', () => log.push(`first on ${nodeId}`));
       return await flow.step('long', ({ signal }) => {
         log.push(`long on ${nodeId}`);
-        signal.addEventListener('abort', () => log.push(`${signal.reason.code} on ${nodeId}`));
+        signal.addEventListener('abort', () =>
+          log.push(`${(signal.reason as KommanderError).code} on ${nodeId}`),
+        );
         return nodeId === 'a' ? gate.promise : nodeId;
       });
     });

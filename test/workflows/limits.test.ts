@@ -91,7 +91,8 @@ test('a rejection that a function leaves unhandled fails its run, and not the pr
     await replay.advance();
     console.log(replay.mistake.error.message, process.listenerCount('unhandledRejection'));`;
   const { stdout } = await promisify(execFile)(process.execPath, [
-    quickStart, '--input-type=module',
+    quickStart,
+    '--input-type=module',
     '-e',
     program,
   ]);

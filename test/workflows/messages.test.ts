@@ -87,7 +87,7 @@ test('a refusal reaches the function, and a command within a step fails the run'
     flow
       .call('pay', wallet.commands.withdraw, payment)
       .catch(
-        (error) =>
+        (error: unknown) =>
           isKommanderError(error, 'COMMAND_REFUSED') && [error.details.refusal, error.cause],
       ),
   );

@@ -34,6 +34,7 @@ function working<Result>(body: (flow: Flow) => Promise<Result>): Workflow<void, 
   return workflow;
 }
 
+const codeOf = (error: unknown): string => (error as { code: string }).code;
 const fail = (message: string) => (): never => {
   throw Object.assign(new Error(message), { code: 'DECLINED' });
 };
@@ -106,7 +107,7 @@ test('attempts back off, keep their idempotency key, and end at their timeout', 
         },
         options,
       )
-      .catch((error: Error & { code: string }) => `${error.code} ${error.message}`);
+      .catch((error: unknown) => `${codeOf(error)} ${(error as Error).message}`);
     await flow.step('once', fail('no'), { retryIf: () => false }).catch(() => {});
     return last;
   });
@@ -130,7 +131,7 @@ test('signals are kept until they are awaited, and a wait times out', async () =
       await flow.waitFor('1', { signal: 'n' }),
       await flow.waitFor('2', { signal: 'n' }),
     ];
-    return [...early, await flow.waitFor('late', { timeout: '14d' }).catch(({ code }) => code)];
+    return [...early, await flow.waitFor('late', { timeout: '14d' }).catch(codeOf)];
   });
   const id = await flows.start(workflow);
   for (const data of ['x', new Map([[1, 2n]])]) await flows.signal(workflow, id, 'n', data);
@@ -310,8 +311,12 @@ test('a worker keeps the functions of a bounded number of waiting runs (slow)', 
   });
   const run = [workflow, await flows.start(workflow)] as const;
   await reached({ cluster, flows }, run, 'waiting');
-  const others = await Promise.all(Array.from({ length: parkedLimits.countMax }, () => flows.start(workflow)));
-  await until(cluster, async () => (await flows.counts()).some(({ waiting }) => waiting > others.length));
+  const others = await Promise.all(
+    Array.from({ length: parkedLimits.countMax }, () => flows.start(workflow)),
+  );
+  await until(cluster, async () =>
+    (await flows.counts()).some(({ waiting }) => waiting > others.length),
+  );
   await flows.signal(...run, 'go');
   await flows.result(...run);
   assert.equal(startCount, parkedLimits.countMax + 2);

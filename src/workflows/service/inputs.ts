@@ -1,4 +1,5 @@
-// The inputs of the service's public commands and queries, which may come from any caller of the port.
+// The inputs of the service's public commands and queries, which may come from any caller of the
+// port.
 
 import * as v from 'valibot';
 import type { Schema } from '../../index.ts';

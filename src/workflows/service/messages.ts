@@ -160,5 +160,10 @@ function sendOwn<Name extends keyof OwnInputs>(
   subject: string,
   input: OwnInputs[Name],
 ): void {
-  context.send({ service: serviceName, command: command as string, key: shardOf(subject) }, input);
+  const address: { service: string; command: string; key: string } = {
+    service: serviceName,
+    command,
+    key: shardOf(subject),
+  };
+  context.send(address, input);
 }

@@ -50,7 +50,9 @@ export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as co
 export const stopKinds = ['failure', 'cancel'] as const;
 export type Kind = (typeof kinds)[number];
 
-/** What has happened to one name of a run. A wait has one entry as it begins, and one as it ends. */
+/**
+ * What has happened to one name of a run. A wait has one entry as it begins, and one as it ends.
+ */
 export interface Change {
   readonly name: string;
   readonly kind: Kind | (typeof stopKinds)[number];

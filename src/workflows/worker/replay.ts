@@ -123,7 +123,7 @@ export class Replay {
     const asked = [...this.open.keys()].find((name) => !this.records.has(name));
     const problem = (this.mistake ?? this.thrown)?.error.message;
     const instead = problem ? `fails (${problem})` : asked ? `asks for "${asked}"` : 'does without';
-    return `${this.#otherKind ?? `the run has "${missing}" in its history, but the code ${instead}`}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now()`;
+    return `${this.#otherKind ?? `the run has "${missing}" in its history, but the code ${instead}`}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
   fail(problem: unknown, target?: string): void {
@@ -266,7 +266,7 @@ function reject({ settling }: Answer, error: unknown): void {
 
 /** Node.js runs a tick only when no microtask is left, unless it is in a tick already. */
 async function drained(): Promise<void> {
-  await undefined;
+  await Promise.resolve();
   await new Promise((resolve) => process.nextTick(resolve));
 }
 

@@ -31,7 +31,9 @@ export const presentStep = new AsyncLocalStorage<
   { task: Task | undefined; readonly fail: (error: Error) => void } | undefined
 >();
 
-/** A repeated step would repeat the command, and a receipt of an idempotency key lasts only minutes. */
+/**
+ * A repeated step would repeat the command, and a receipt of an idempotency key lasts only minutes.
+ */
 export function refuseInStep(command: string): void {
   const { task, fail } = presentStep.getStore() ?? {};
   if (task === undefined || task.options?.idempotent) return;
@@ -169,6 +171,6 @@ export class Answer implements Promise<never> {
   }
 
   finally(onEnd?: (() => void) | null): Promise<never> {
-    return this.then().finally(onEnd);
+    return this.then(undefined).finally(onEnd);
   }
 }

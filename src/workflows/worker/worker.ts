@@ -1,7 +1,7 @@
 // A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
 // renews its lease, and those in long steps are renewed together.
 
-import { guardCommands, type Timer } from '../../index.ts';
+import { guardCommands } from '../../index.ts';
 import type { WorkerOptions } from '../api.ts';
 import type { Workflow } from '../definition.ts';
 import { isClosed, type Link, type News, pauseMs } from '../link.ts';
@@ -35,7 +35,7 @@ export class RunWorker implements Host {
   readonly #concurrency: number;
   /** The places of runs, and of claims that are under way. */
   #usedCount = 0;
-  #lookTimer: Timer | undefined;
+  #isLookPlanned = false;
   #warnedMs = -Infinity;
   #stopped: PromiseWithResolvers<void> | undefined;
   #isAbandoned = false;
@@ -225,9 +225,10 @@ export class RunWorker implements Host {
   }
 
   #planLook(): void {
-    if (this.#held.size === 0) return;
-    this.#lookTimer ??= this.link.clock.setTimer(this.leaseMs / looksPerLease, () => {
-      this.#lookTimer = undefined;
+    if (this.#held.size === 0 || this.#isLookPlanned) return;
+    this.#isLookPlanned = true;
+    this.link.clock.setTimer(this.leaseMs / looksPerLease, () => {
+      this.#isLookPlanned = false;
       this.#look();
       this.#planLook();
     });

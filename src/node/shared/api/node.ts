@@ -278,7 +278,9 @@ export interface KommanderNode
     TimeMethods,
     TicketMethods {
   readonly nodeId: NodeId;
-  /** The option `clock`, for code that must keep the node's time in tests. Absent: `systemClock`. */
+  /**
+   * The option `clock`, for code that must keep the node's time in tests. Absent: `systemClock`.
+   */
   readonly clock?: Clock;
   /** The node's port, if it was opened with the option `http`. */
   readonly http?: NodeHttp;
