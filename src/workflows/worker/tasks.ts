@@ -155,7 +155,7 @@ export class Answer implements Promise<never> {
   readonly settling = Promise.withResolvers<unknown>();
   isAwaited = false;
 
-  // biome-ignore lint/suspicious/noThenProperty: `await` does not call the `then` of a native promise.
+  // biome-ignore lint/suspicious/noThenProperty: `await` skips that of a native promise.
   then<Value = never, Other = never>(
     onValue?: ((value: never) => Value | PromiseLike<Value>) | null,
     onError?: ((error: unknown) => Other | PromiseLike<Other>) | null,
