@@ -18,6 +18,8 @@ const stopsMax = 500;
 
 /** Milliseconds without a write after which nothing more is expected in answer to a timer. */
 const quietMs = 15;
+/** How long such answers may take at each stop. Under a steady load of writes they never end. */
+const answerMsMax = 200;
 
 /** @throws INVALID_ARGUMENT */
 export async function advance(
@@ -72,13 +74,12 @@ async function untilQuiet(time: PacedTime, hosts: () => readonly Layers[]): Prom
     hosts()
       .flatMap(({ replicas }) => [...replicas.partitions.values()])
       .reduce((sum, { applying }) => sum + applying.lastApplied, 0);
-  const endMs = time.clock.monotonicMs() + unskippedMs;
-  if (
-    (await fireDueTimers(time, hosts)) === Number.POSITIVE_INFINITY &&
-    time.clock.monotonicMs() >= endMs
-  )
-    return Number.POSITIVE_INFINITY;
-  for (let calmMs = 0; calmMs < quietMs && time.clock.monotonicMs() < endMs; ) {
+  const beganMs = time.clock.monotonicMs();
+  const spentMs = (): number => time.clock.monotonicMs() - beganMs;
+  const idleMs = await fireDueTimers(time, hosts);
+  // Timers that repeat themselves quickly never fall quiet.
+  if (idleMs <= 2 * quietMs || spentMs() >= unskippedMs) return idleMs;
+  for (let calmMs = 0; calmMs < quietMs && spentMs() < answerMsMax; ) {
     const before = entryCount();
     const stepMs = await time.step();
     calmMs = entryCount() === before ? calmMs + stepMs : 0;
