@@ -180,8 +180,8 @@ export {
 } from './typed/commands/operations.ts';
 export { type Schema, unchecked } from './typed/commands/schema.ts';
 export type { CommandEntry, JournalBounds, PublicCall } from './typed/definition.ts';
-// oxlint-disable-next-line typescript/no-deprecated -- Only one of its overloads is.
 export type { Health } from './typed/health.ts';
+// oxlint-disable-next-line typescript/no-deprecated -- Only one of its overloads is.
 export { defineMachine, type TypedMachine } from './typed/machine.ts';
 export { addressOf } from './typed/service/messages/addresses.ts';
 export type { CallOf, Service, ServiceDefinition } from './typed/service/service.ts';

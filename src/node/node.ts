@@ -293,7 +293,11 @@ export function nodeOf(layers: Layers): KommanderNode {
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     awaitMessages: (machine, command, options) =>
-      awaitMessages(layers.api, { ...command, machine: nameOfMachine(layers.settings, machine) }, options),
+      awaitMessages(
+        layers.api,
+        { ...command, machine: nameOfMachine(layers.settings, machine) },
+        options,
+      ),
     keysOf: keysByMachine({
       settings: layers.settings,
       map: () => layers.cluster.map,

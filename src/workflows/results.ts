@@ -41,7 +41,7 @@ export class Results {
         if (waiters.size === 0) this.#forget(run);
         timer?.cancel();
         signal?.removeEventListener('abort', onAbort);
-        if ('thrown' in ending) reject(ending.thrown);
+        if ('thrown' in ending) reject(ending.thrown as Error);
         else if (ending.status === 'completed') resolve(stored('the result', ending.result).value);
         else reject(failureOf(ending));
       };
@@ -106,7 +106,7 @@ export class Results {
 }
 
 /** Whether waiting may cure an error. */
-export function passes(error: unknown): boolean {
+function passes(error: unknown): boolean {
   return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
 }
 

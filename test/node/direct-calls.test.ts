@@ -94,7 +94,7 @@ for (const [holdGeneration, firstByte] of [
     });
     await cluster.drive(cluster.at('a').fill({ owner: 'bo', items: ['fig'] }));
     assert.deepEqual(seen, [firstByte, { name: 'fill', input: { owner: 'bo', items: ['fig'] } }]);
-    });
+  });
 }
 
 test('the queries of one pass leave no transaction open, even if one of them fails', async () => {

@@ -51,6 +51,47 @@ for (const kind of ['memory', 'sqlite'] as const)
       assert.equal((await node.verify(partitionId)).outcome, 'equal');
   });
 
+test('a transfer settles with the next commit, and after a kill within an election', async () => {
+  const bank = bankIn('memory');
+  const settings = { partitions: 2, tickMs: 100, electionTicks: 10 };
+  await using cluster = await testCluster({ machines: { bank }, ...settings });
+  const node = cluster.node('b');
+  const { transfer, account } = node.service(bank);
+  await account('k0');
+  const source = node.partitionOf('k0', bank);
+  const to = ['k1', 'k2', 'k3', 'k4'].find((key) => node.partitionOf(key, bank) !== source) ?? '';
+  await node.transferLeadership(source, 'a');
+  await node.transferLeadership(node.partitionOf(to, bank), 'b');
+  const pay = () => transfer({ from: 'k0', to, amount: 1 }, { waitForMessages: true });
+  await pay();
+  await cluster.advance(1_000);
+
+  const types: string[] = [];
+  node.on('entryReplicated', ({ entry }) => types.push(entry.type));
+  const beganMs = cluster.timeMs;
+  await pay();
+  assert.deepEqual(types, ['call', 'kommander.messages']);
+  assert.ok(cluster.timeMs - beganMs < settings.tickMs / 2, 'the message waits for no tick');
+
+  let killedMs = 0;
+  cluster.node('a').on('entryReplicated', ({ entry }) => {
+    if (entry.type !== 'call') return;
+    killedMs = cluster.timeMs;
+    cluster.isolate('a');
+  });
+  const paying = pay();
+  const arrivedMs = await new Promise<number>((resolve) => {
+    node.on('entryReplicated', ({ entry }) => {
+      if (killedMs > 0 && entry.partitionId !== source) resolve(cluster.timeMs);
+    });
+    void cluster.advance(2_000);
+  });
+  // An election timeout is drawn between one and two times `electionTicks`.
+  assert.ok(arrivedMs > killedMs && arrivedMs - killedMs <= 2_000, `${arrivedMs - killedMs} ms`);
+  await paying;
+  assert.equal((await account(to))?.balance, 1_003);
+});
+
 const Note = v.object({
   to: v.pipe(v.string(), v.toLowerCase()),
   text: v.optional(v.string(), '-'),

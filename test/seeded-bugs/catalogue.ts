@@ -2,11 +2,8 @@
 // or ranges, and is found within a few seeds of its profile. `npm run seeded-bugs` applies them to
 // a copy of the sources, one at a time.
 
-import { backupBugs } from './backup-bugs.ts';
 import type { SeededBug } from './bug.ts';
-import { databaseBugs } from './database-bugs.ts';
-import { modelBugs } from './model-bugs.ts';
-import { skipBugs } from './skip-bugs.ts';
+import { bugsOfModels } from './models.ts';
 
 export const seededBugs: readonly SeededBug[] = [
   // Elections
@@ -593,8 +590,5 @@ export const seededBugs: readonly SeededBug[] = [
     places: [{ function: 'tellerOf', change: { returns: '() => false' } }],
   },
 
-  ...modelBugs,
-  ...skipBugs,
-  ...backupBugs,
-  ...databaseBugs,
+  ...bugsOfModels,
 ];

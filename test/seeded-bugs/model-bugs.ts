@@ -1,7 +1,6 @@
 // The seeded bugs that the models of the simulator find: each breaks one promise of a feature.
 
 import type { SeededBug } from './bug.ts';
-import { messageBugs } from './message-bugs.ts';
 
 export const modelBugs: readonly SeededBug[] = [
   // Sessions
@@ -598,5 +597,4 @@ export const modelBugs: readonly SeededBug[] = [
       { function: 'stepTime', change: { returns: 'undefined' } },
     ],
   },
-  ...messageBugs,
 ];

@@ -102,7 +102,11 @@ async function runOperation(
     throw invalidArgument('options', `${name} is a command, and only a query has a consistency`);
   if (operation.idempotencyKey === undefined)
     throw invalidArgument('idempotencyKey', `${name} is a command, and needs "idempotencyKey"`);
-  const commit = await runCommand(admitted, onceOptions(operation, state.sessionMs), operation.waitForMessages);
+  const commit = await runCommand(
+    admitted,
+    onceOptions(operation, state.sessionMs),
+    operation.waitForMessages,
+  );
   const hint = service.leaders.hintOf(commit.partitionId);
   return { result: verdictOf(commit.result, commit, packValue), isQuery, keyPath, hint };
 }

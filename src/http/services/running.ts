@@ -19,13 +19,21 @@ export function givenIn(text: string): unknown {
 }
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
-export function runCommand(admitted: Admitted, once: WriteOptions, waitForMessages: boolean | undefined): Promise<RoutedCommit> {
+export function runCommand(
+  admitted: Admitted,
+  once: WriteOptions,
+  waitForMessages: boolean | undefined,
+): Promise<RoutedCommit> {
   const { caller, given, input, key } = admitted;
   const method: Admitted['method'] = {
     ...admitted.method,
     checkDraw: (draw) => checkAdmitted({ ...admitted, input: draw.input, key: draw.key }),
   };
-  const options = { timeoutMs: writeTimeoutMs, ...scopedOptions(caller, key, once), ...(waitForMessages && { waitForMessages }) };
+  const options = {
+    timeoutMs: writeTimeoutMs,
+    ...scopedOptions(caller, key, once),
+    ...(waitForMessages && { waitForMessages }),
+  };
   const startMs = method.counter.begin();
   return (writeParsed(method, given, input, options) as Promise<RoutedCommit>).then((commit) => {
     countOutcome(method, startMs, commit.result);

@@ -96,12 +96,7 @@ export function helpOf(row: OptionRow): string {
 }
 
 /** What happens without the option, in words; undefined where the help says enough. */
-export function defaultOf({
-  value,
-  byDefault,
-  otherwise,
-  isRequired,
-}: OptionRow): string | undefined {
+function defaultOf({ value, byDefault, otherwise, isRequired }: OptionRow): string | undefined {
   if (isRequired) return 'required';
   if (otherwise !== undefined) return otherwise;
   if (byDefault === undefined || value.placeholder === undefined) return undefined;

@@ -43,8 +43,9 @@ interface SendOptions<Input> {
   /** A command of the sender. If the message fails, it runs with the present key and this input. */
   readonly onRefusal?: CommandFor<Input>;
   /**
-   * Instead: a command of the sender, or its name, that runs in any case, with `tag` as its input and
-   * with `context.result` or `context.refusal`. RESULT_UNAVAILABLE means that the message has run.
+   * Instead: a command of the sender, or its name, that runs in any case, with `tag` as its input
+   * and with `context.result` or `context.refusal`. RESULT_UNAVAILABLE means that the message has
+   * run.
    */
   readonly onReply?: CommandFor<never> | string;
   readonly tag?: unknown;

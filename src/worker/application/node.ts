@@ -20,7 +20,7 @@ import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
-import { nameOfMachine, factoryOf } from '../../node/shared/machine-options.ts';
+import { factoryOf, nameOfMachine } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';
@@ -170,7 +170,10 @@ export function nodeProxy(parts: Parts): KommanderNode {
       await thread.call('awaitSwitch', [call, options]);
     },
     awaitMessages: (machine, command, options) =>
-      thread.call('awaitMessages', [{ ...command, machine: nameOfMachine(settings, machine) }, options]),
+      thread.call('awaitMessages', [
+        { ...command, machine: nameOfMachine(settings, machine) },
+        options,
+      ]),
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
     onClose: new Set(),

@@ -10,8 +10,8 @@ import {
   plainHashes,
   spaceOfHash,
 } from '../../../cluster/hash-ranges.ts';
-import { instanceOf } from '../../../typed/machine.ts';
 import type { Answer } from '../../../typed/instance.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import { encodeRequest } from '../../../typed/service/formats.ts';
 import {
   encodeMessageStep,
@@ -37,8 +37,8 @@ import {
 } from '../../replica/index.ts';
 import { factoryOf, nowMs, spaceOfName, Waits } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import type { Lane, Relay, WantedMessages } from '../state/messages.ts';
-import { drain, isCurrent, noteSettled, stepBytesOf, isDue } from './lanes.ts';
+import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
+import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts';
 
 /** Called when a leader has applied entries, among them the first one of its term. */
 export function relayMessages(api: Api, partition: Partition): void {
@@ -74,7 +74,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
     reading: 'failed',
     unsettled: new Map(),
     answered: new Set(),
-    lanes: new Map(),
+    recipients: new Map(),
     delivered: [],
     isForgetting: false,
     waits: new Waits(),
@@ -90,11 +90,12 @@ export function tickRelays(api: Api): void {
   for (const known of [...relays.values()]) {
     const relay = isCurrent(api, known) ? known : renewed(api, known);
     if (relay === undefined) continue;
-    const { partition, waits, lanes, answered, unsettled, delivered } = relay;
+    const { partition, waits, recipients, answered, unsettled, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
     const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
     if (relay.reading === 'failed' || isSweep) void read(api, relay, isSweep);
-    for (const lane of lanes.values()) if (isDue(api, lane)) send(api, relay, lane);
+    for (const recipient of recipients.values())
+      if (isDue(api, recipient)) send(api, relay, recipient);
     if (delivered.length > 0) void forget(api, relay);
     else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
       relays.delete(partition.id);
@@ -108,10 +109,12 @@ function renewed(api: Api, { partition }: Relay): Relay | undefined {
 /** Whether messages are under way, and do not just wait. */
 export function isRelaying({ relays }: Api): boolean {
   return [...relays.values()].some(
-    ({ reading, lanes, delivered }) =>
+    ({ reading, recipients, delivered }) =>
       reading !== 'idle' ||
       delivered.length > 0 ||
-      [...lanes.values()].some((lane) => lane.queue.size > 0 && lane.failureCount < 3),
+      [...recipients.values()].some(
+        (recipient) => recipient.queue.size > 0 && recipient.failureCount < 3,
+      ),
   );
 }
 
@@ -136,7 +139,8 @@ export async function read(api: Api, relay: Relay, isSweep = false): Promise<voi
       relay.position = page.through;
       if (page.isLast) relay.readIndex = index;
       else relay.reading = 'again';
-      for (const lane of relay.lanes.values()) if (lane.queue.size > 0) send(api, relay, lane);
+      for (const recipient of relay.recipients.values())
+        if (recipient.queue.size > 0) send(api, relay, recipient);
       settleWaits(relay);
     }
     relay.reading = 'idle';
@@ -182,22 +186,31 @@ function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]):
   const fromHash = Math.min(ownHash, range.endHash - 1);
   const message = { ...given.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
-  const lane = given.receiver && laneOf(api, relay, given.receiver, message.hash);
-  lane?.queue.add(message);
-  if (lane !== undefined && message.firstVersion > lane.version && lane.retryTick === undefined)
-    lane.early = message;
+  const recipient = given.receiver && recipientOf(api, relay, given.receiver, message.hash);
+  recipient?.queue.add(message);
+  if (
+    recipient !== undefined &&
+    message.firstVersion > recipient.version &&
+    recipient.retryTick === undefined
+  )
+    recipient.early = message;
 }
 
 /** Undefined until a later map has the receiver's partitions. */
-function laneOf(api: Api, relay: Relay, receiver: Receiver, hash: number): Lane | undefined {
-  const { map, lanes } = relay;
+function recipientOf(
+  api: Api,
+  relay: Relay,
+  receiver: Receiver,
+  hash: number,
+): Recipient | undefined {
+  const { map, recipients } = relay;
   const { machine, oldestVersion: version, newestVersion: lastVersion } = receiver;
   const space = machine === undefined ? relay.space : spaceOf(api, machine);
   if (space === undefined) return undefined;
   const partitionId = partitionOfHash(map.ranges, space * hashEnd + hash);
   const range = map.entries.get(partitionId)?.range;
-  if (range === undefined || lanes.has(partitionId)) return lanes.get(partitionId);
-  const lane: Lane = {
+  if (range === undefined || recipients.has(partitionId)) return recipients.get(partitionId);
+  const recipient: Recipient = {
     partitionId,
     space,
     range: plainHashes(range),
@@ -211,8 +224,8 @@ function laneOf(api: Api, relay: Relay, receiver: Receiver, hash: number): Lane 
     retryTick: undefined,
     failureCount: 0,
   };
-  lanes.set(partitionId, lane);
-  return lane;
+  recipients.set(partitionId, recipient);
+  return recipient;
 }
 
 /** @param machine empty for the option `stateMachine` */
@@ -222,8 +235,8 @@ function spaceOf({ settings, cluster: { map } }: Api, machine: string): number |
   return hasKeys && factoryOf(settings, map, 0) === settings.stateMachine ? 0 : undefined;
 }
 
-function send(api: Api, relay: Relay, lane: Lane): void {
-  void drain(api, relay, lane, () => {
+function send(api: Api, relay: Relay, recipient: Recipient): void {
+  void drain(api, relay, recipient, () => {
     settleWaits(relay);
     if (relay.delivered.length >= messageLimits.countMax) void forget(api, relay);
     // An answer may have run before its sender has learned of the refusal.

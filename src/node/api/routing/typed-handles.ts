@@ -62,7 +62,11 @@ export interface Owner {
   /** Resolves once the partition has left the version. @throws MACHINE_VERSION */
   readonly awaitSwitch: (call: EarlyCall, options: WaitOptions) => Promise<void>;
   /** Resolves once the messages that the command's key has sent have run. @throws WAIT_TIMEOUT */
-  readonly awaitMessages: (machine: object, command: Omit<SendingCommand, 'machine'>, options: WaitOptions) => Promise<void>;
+  readonly awaitMessages: (
+    machine: object,
+    command: Omit<SendingCommand, 'machine'>,
+    options: WaitOptions,
+  ) => Promise<void>;
 }
 
 /** The untyped calls for a partition or a key. */

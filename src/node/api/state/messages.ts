@@ -26,7 +26,7 @@ export interface Relay {
   readonly unsettled: Map<string, Set<Relayed>>;
   /** Those of them that have failed, and whose answers have yet to run. */
   readonly answered: Set<Relayed>;
-  readonly lanes: Map<PartitionId, Lane>;
+  readonly recipients: Map<PartitionId, Recipient>;
   /** Received, and still in the journal. */
   readonly delivered: Delivered[];
   isForgetting: boolean;
@@ -42,7 +42,7 @@ export interface WantedMessages {
 }
 
 /** The messages for one receiving partition. One batch is under way at a time. */
-export interface Lane {
+export interface Recipient {
   readonly partitionId: PartitionId;
   readonly space: number;
   readonly range: SpanRange;

@@ -1,5 +1,5 @@
-// Reads a replica's unsent messages for its leader's relay, and runs the receivers' schemas. As with
-// a call, the outcome of a schema goes into the entry, so it need not be deterministic.
+// Reads a replica's unsent messages for its leader's relay, and runs the receivers' schemas. As
+// with a call, the outcome of a schema goes into the entry, so it need not be deterministic.
 
 import { isWhole } from '../../../base/hash-spans.ts';
 import { parsed } from '../../commands/schema.ts';

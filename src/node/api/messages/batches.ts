@@ -35,7 +35,7 @@ import type { CommitResult } from '../../shared/index.ts';
 import { packResult } from '../../shared/index.ts';
 import { query } from '../routing/route.ts';
 import type { Api } from '../state/context.ts';
-import type { Lane, Relay } from '../state/messages.ts';
+import type { Recipient, Relay } from '../state/messages.ts';
 
 /** Each hash that waits costs the receiver a mark. Beyond so many, all later messages wait too. */
 const heldCountMax = 256;
@@ -63,82 +63,83 @@ export function stepBytesOf({ settings }: Api): number {
 export async function drain(
   api: Api,
   relay: Relay,
-  lane: Lane,
+  recipient: Recipient,
   onProgress: () => void,
 ): Promise<void> {
-  if (lane.isBusy) return;
-  lane.isBusy = true;
+  if (recipient.isBusy) return;
+  recipient.isBusy = true;
   try {
     while (isCurrent(api, relay)) {
-      if (isDue(api, lane)) resume(lane);
-      if (lane.isPaused || lane.queue.size === 0) return;
+      if (isDue(api, recipient)) resume(recipient);
+      if (recipient.isPaused || recipient.queue.size === 0) return;
       const [obstacle] = obstaclesOf(api.peers, 'messages');
       if (obstacle !== undefined)
         throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
-      if (lane.early !== undefined) await askVersion(api, relay, lane);
-      const batch = nextBatch(api, relay, lane);
-      const commit = batch && (await write(api, relay, { lane, batch }));
+      if (recipient.early !== undefined) await askVersion(api, relay, recipient);
+      const batch = nextBatch(api, relay, recipient);
+      const commit = batch && (await write(api, relay, { recipient, batch }));
       if (batch === undefined || commit === undefined) return;
-      settle(api, relay, { lane, batch, commit });
+      settle(api, relay, { recipient, batch, commit });
       onProgress();
     }
   } catch (error) {
-    lane.isPaused = true;
-    postpone(api, relay, lane, messageOf(error));
+    recipient.isPaused = true;
+    postpone(api, relay, recipient, messageOf(error));
   } finally {
-    lane.isBusy = false;
+    recipient.isBusy = false;
   }
 }
 
-/** Whether the lane may try everything again. */
-export function isDue({ node }: Api, { retryTick = Infinity }: Lane): boolean {
+/** Whether all messages for the recipient may be tried again. */
+export function isDue({ node }: Api, { retryTick = Infinity }: Recipient): boolean {
   return node.tickCount >= retryTick;
 }
 
-function resume(lane: Lane): void {
-  lane.isPaused = false;
-  lane.retryTick = undefined;
-  lane.held.clear();
-  for (const message of lane.queue) if (message.firstVersion > lane.version) lane.early = message;
+function resume(recipient: Recipient): void {
+  recipient.isPaused = false;
+  recipient.retryTick = undefined;
+  recipient.held.clear();
+  for (const message of recipient.queue)
+    if (message.firstVersion > recipient.version) recipient.early = message;
 }
 
 /** A receiver without a leader is tried again soon, because that costs no write. */
-function postpone(api: Api, { partition }: Relay, lane: Lane, reason: string): void {
+function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: string): void {
   const { node, settings, replicas } = api;
-  const ticksMax = settings.electionTicks * (lane.isPaused ? 1 / 4 : pauseElectionsMax);
-  const retryTick = node.tickCount + Math.ceil(Math.min(2 ** lane.failureCount, ticksMax));
-  const isFirst = lane.retryTick === undefined;
-  lane.retryTick = Math.min(lane.retryTick ?? retryTick, retryTick);
-  if (!isFirst || ++lane.failureCount !== loggedFailureCount) return;
-  const fields = { partitionId: partition.id, receiver: lane.partitionId, reason };
+  const ticksMax = settings.electionTicks * (recipient.isPaused ? 1 / 4 : pauseElectionsMax);
+  const retryTick = node.tickCount + Math.ceil(Math.min(2 ** recipient.failureCount, ticksMax));
+  const isFirst = recipient.retryTick === undefined;
+  recipient.retryTick = Math.min(recipient.retryTick ?? retryTick, retryTick);
+  if (!isFirst || ++recipient.failureCount !== loggedFailureCount) return;
+  const fields = { partitionId: partition.id, receiver: recipient.partitionId, reason };
   observeMassEvent(replicas, { level: 'warn', name: 'messages-delayed', fields });
 }
 
 const versionCall = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
 
 /** A plain version would take a batch for a damaged command, so it must never get one. */
-async function askVersion(api: Api, relay: Relay, lane: Lane): Promise<void> {
-  const { partitionId } = lane;
+async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise<void> {
+  const { partitionId } = recipient;
   const options = { consistency: 'local', timeoutMs: api.settings.electionMs } as const;
   const { answer } = await query(api, () => partitionId, encodeRequest(versionCall, 0), options);
   const version = (dataCodec.decode(answer) as Answer)[1] as number;
-  const { firstVersion = 0, command = '' } = lane.early ?? {};
-  lane.version = Math.max(lane.version, version);
-  lane.early = undefined;
-  if (lane.version >= firstVersion) return;
+  const { firstVersion = 0, command = '' } = recipient.early ?? {};
+  recipient.version = Math.max(recipient.version, version);
+  recipient.early = undefined;
+  if (recipient.version >= firstVersion) return;
   // Some machines switch only while a caller waits for that.
   const waiting = { timeoutMs: api.settings.electionMs };
   void awaitSwitch(api.replicas, { partitionId, version, command }, waiting).then(
-    () => (lane.retryTick = api.node.tickCount),
-    (error: unknown) => postpone(api, relay, lane, messageOf(error)),
+    () => (recipient.retryTick = api.node.tickCount),
+    (error: unknown) => postpone(api, relay, recipient, messageOf(error)),
   );
 }
 
-function nextBatch(api: Api, relay: Relay, lane: Lane): Batch | undefined {
-  const { held, version, range, lastVersion } = lane;
+function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
+  const { held, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
   let [through, roomBytes] = [0, stepBytesOf(api)];
-  for (const message of lane.queue) {
+  for (const message of recipient.queue) {
     const { position, fromHash } = message;
     const isHeld = held.has(fromHash) || message.firstVersion > version;
     if (!isHeld) roomBytes -= Buffer.byteLength(JSON.stringify(message));
@@ -149,7 +150,7 @@ function nextBatch(api: Api, relay: Relay, lane: Lane): Batch | undefined {
     if (!isHeld) messages.push(message);
     else if (!held.has(fromHash)) {
       held.set(fromHash, position);
-      postpone(api, relay, lane, `it runs version ${version}, which lacks ${message.command}`);
+      postpone(api, relay, recipient, `it runs version ${version}, which lacks ${message.command}`);
     }
   }
   if (messages.length === 0) return undefined;
@@ -162,7 +163,7 @@ function nextBatch(api: Api, relay: Relay, lane: Lane): Batch | undefined {
 }
 
 interface Sending {
-  readonly lane: Lane;
+  readonly recipient: Recipient;
   readonly batch: Batch;
 }
 
@@ -170,15 +171,15 @@ interface Sending {
 async function write(
   api: Api,
   relay: Relay,
-  { lane, batch }: Sending,
+  { recipient, batch }: Sending,
 ): Promise<CommitResult | undefined> {
   const { replicas, peers, settings } = api;
-  // A silent leader must not hold the lane for long, and a slow one must get enough time.
-  const timeoutMs = settings.electionMs * 2 ** Math.min(lane.failureCount, 4);
+  // A silent leader must not hold the messages up for long, and a slow one must get enough time.
+  const timeoutMs = settings.electionMs * 2 ** Math.min(recipient.failureCount, 4);
   const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), { timeoutMs });
   return await retry(peers, checked, whenMisrouted, async () => {
     if (!isCurrent(api, relay)) return undefined;
-    const partition = partitionOf(replicas, lane.partitionId);
+    const partition = partitionOf(replicas, recipient.partitionId);
     checkRoom(replicas, partition, checked);
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
     return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
@@ -187,30 +188,33 @@ async function write(
 
 /** @throws the failure of a batch that the receiver has not understood */
 function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: CommitResult }): void {
-  const { lane, batch, commit } = sent;
-  const { held, answered, reason } = reportIn(api, lane, commit);
+  const { recipient, batch, commit } = sent;
+  const { held, answered, reason } = reportIn(api, recipient, commit);
   for (const [at, message] of batch.messages.entries()) {
     const { position, from, fromHash, command, key, hash } = message;
     if (held.includes(at)) {
-      lane.held.set(fromHash, Math.min(position, lane.held.get(fromHash) ?? position));
+      recipient.held.set(fromHash, Math.min(position, recipient.held.get(fromHash) ?? position));
       continue;
     }
-    lane.queue.delete(message);
+    recipient.queue.delete(message);
     if (answered.includes(at)) relay.answered.add(message);
     else {
-      const place = lane.space * hashEnd + hash;
+      const place = recipient.space * hashEnd + hash;
       relay.delivered.push([position, from, command, key, place, commit.timestamp]);
       noteSettled(relay, message);
     }
   }
-  if (held.length > 0) postpone(api, relay, lane, reason);
-  else if (lane.held.size === 0) lane.failureCount = 0;
+  if (held.length > 0) postpone(api, relay, recipient, reason);
+  else if (recipient.held.size === 0) recipient.failureCount = 0;
 }
 
-function reportIn({ replicas }: Api, lane: Lane, { result }: CommitResult): BatchReport {
+function reportIn({ replicas }: Api, recipient: Recipient, { result }: CommitResult): BatchReport {
   if (result === undefined) return { held: [], answered: [], reason: '' };
   // Of a machine in another thread, this one has only the bytes of a result.
-  const bytes = packResult(partitionOf(replicas, lane.partitionId).machine, result) as Uint8Array;
+  const bytes = packResult(
+    partitionOf(replicas, recipient.partitionId).machine,
+    result,
+  ) as Uint8Array;
   const failure = (result instanceof Failure ? result : outcomes.decode(bytes)) as Failure;
   if ('held' in failure.error.details) return failure.error.details as object as BatchReport;
   throw failure.toError(false);

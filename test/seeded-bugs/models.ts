@@ -1,0 +1,16 @@
+// The seeded bugs that only a model of the simulator finds, which have a file for each topic.
+
+import { backupBugs } from './backup-bugs.ts';
+import type { SeededBug } from './bug.ts';
+import { databaseBugs } from './database-bugs.ts';
+import { messageBugs } from './message-bugs.ts';
+import { modelBugs } from './model-bugs.ts';
+import { skipBugs } from './skip-bugs.ts';
+
+export const bugsOfModels: readonly SeededBug[] = [
+  ...modelBugs,
+  ...messageBugs,
+  ...skipBugs,
+  ...backupBugs,
+  ...databaseBugs,
+];
