@@ -103,6 +103,11 @@ export function admitCall(
   { name, given }: { readonly name: string; readonly given: unknown },
 ): Admitted | Promise<Admitted> {
   const method = methodNamed(service, name);
+  if (caller.access !== 'full' && needsFullAccess(method)) {
+    const message = `${name} of "${service.name}" needs a token with full access, because a worker can run any command; nothing was done`;
+    const details = { reason: 'keys-only' };
+    throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
+  }
   // Nothing would check it. Other languages write null for none.
   if (method.operation.options?.input === undefined && given !== undefined) {
     if (given === null) return admitCall(service, caller, { name, given: undefined });
@@ -118,6 +123,13 @@ export function admitCall(
   };
   const parsing = parsedInput(method.operation, given);
   return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
+}
+
+/** The workflows put this mark on the commands of their workers. */
+const fullAccessKey = Symbol.for('kommander.fullAccess');
+
+export function needsFullAccess({ operation }: Method): boolean {
+  return fullAccessKey in (operation.options ?? {});
 }
 
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */

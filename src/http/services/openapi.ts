@@ -8,7 +8,7 @@ import { type Answer, parseQuery } from '../../net/index.ts';
 import type { Method } from '../../node/api/routing/service-access.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
-import type { ServedServices } from './access.ts';
+import { needsFullAccess, type ServedServices } from './access.ts';
 import { bigintPattern } from './plain-input.ts';
 
 type Json = Record<string, unknown>;
@@ -73,6 +73,7 @@ function documentOf({ services }: ServedServices): Json {
   const paths: Json = {};
   for (const { name: service, methods } of services.values())
     for (const [name, method] of methods) {
+      if (needsFullAccess(method)) continue;
       const path = `/v1/services/${encodeURIComponent(service)}/${encodeURIComponent(name)}`;
       const id = `${identifierOf(service)}.${identifierOf(name)}`;
       paths[path] = { post: { tags: [service], ...operationOf(schemas, id, method) } };

@@ -120,6 +120,11 @@ function options<Input>(input: v.GenericSchema, key: (input: Input) => string): 
   return { input: input as Schema<Input>, key, public: true };
 }
 
+/** A worker can have any command called, public or not, so the port asks it for full access. */
+function forWorkers<Input>(input: v.GenericSchema, key: (input: Input) => string): Options<Input> {
+  return Object.assign(options(input, key), { [Symbol.for('kommander.fullAccess')]: true });
+}
+
 const byName = (name: RunName): string => shardOf(keyOf(name));
 const byRun = (input: { readonly run: string }): string => shardOf(input.run);
 const byShard = (input: { readonly shard: string }): string => input.shard;
@@ -129,7 +134,7 @@ export const inputs = {
   signal: options<Signal>(v.object({ ...named, name: stepName, data }), byName),
   cancel: options<Cancel>(v.object({ ...named, force: v.optional(v.boolean()) }), byName),
   named: options<RunName>(v.object(named), byName),
-  take: options<Take>(
+  take: forWorkers<Take>(
     v.object({
       shard,
       workflows: v.array(workflowName),
@@ -138,7 +143,7 @@ export const inputs = {
     }),
     byShard,
   ),
-  save: options<Save>(
+  save: forWorkers<Save>(
     v.object({
       run,
       token: count(),
@@ -149,8 +154,8 @@ export const inputs = {
     }),
     byRun,
   ),
-  renew: options<Renew>(v.object({ shard, leases: v.array(v.tuple([run, count()])) }), byShard),
-  review: options<{ readonly shard: string }>(v.object({ shard }), byShard),
+  renew: forWorkers<Renew>(v.object({ shard, leases: v.array(v.tuple([run, count()])) }), byShard),
+  review: forWorkers<{ readonly shard: string }>(v.object({ shard }), byShard),
   history: options<{ readonly run: string; readonly from: number }>(
     v.object({ run, from: count() }),
     byRun,
