@@ -16,6 +16,7 @@ import { addExplainCommand } from './commands/explain.ts';
 import { addKeyCommands } from './commands/keys.ts';
 import { addElectionCommands, addLockCommand, addSequenceCommands } from './commands/locks.ts';
 import { addMembersCommands } from './commands/members.ts';
+import { addMessageCommands } from './commands/messages.ts';
 import { addStatusCommand, addTransferCommand } from './commands/node.ts';
 import { addPartitionsCommands } from './commands/partitions.ts';
 import { addProfilesCommand } from './commands/profiles.ts';
@@ -52,6 +53,7 @@ export function buildProgram(entryFile: string): Command {
   program.commandsGroup('Use and correct services:');
   addCallCommands(program);
   addSqlCommand(program);
+  addMessageCommands(program);
   addRunCommands(program);
 
   program.commandsGroup('Coordinate programs:');
@@ -99,7 +101,7 @@ function newProgram(): Command {
   });
   return program
     .description(
-      'Distributed consensus for Node.js: a replicated key-value store, its demo and client.',
+      'Distributed consensus for Node.js: runs and looks after replicated services and a key-value store.',
     )
     .version(releaseVersion, '-V, --version', 'print the version')
     .addOption(

@@ -29,6 +29,7 @@ import {
 } from './partitions.ts';
 import { callOperation, showState } from './services/calls.ts';
 import { applyRows } from './services/changes.ts';
+import { listFailedMessages, settlingBy } from './services/messages.ts';
 import { planRows, selectRows } from './services/sql.ts';
 import { getHealth, getReadiness, getStatus } from './status.ts';
 import { getUpgrade } from './upgrade.ts';
@@ -60,6 +61,9 @@ const routes: RouteGroup<Served>['routes'] = {
   'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
   'POST /v1/call': { answer: callOperation },
   'POST /v1/state': { answer: showState },
+  'POST /v1/messages/failed': { answer: listFailedMessages },
+  'POST /v1/messages/retry': { answer: settlingBy('retryFailedMessage') },
+  'POST /v1/messages/remove': { answer: settlingBy('removeFailedMessage') },
   'POST /v1/sql': { answer: selectRows },
   'POST /v1/sql/plan': { answer: planRows },
   'POST /v1/sql/apply': { answer: applyRows },

@@ -45,8 +45,7 @@ export function withMessages(
       severity: 'warning',
       summary: `${name} has messages that have failed without an answer`,
       evidence: [`${failedCount} kept`],
-      nextStep:
-        'Read them with `node.failedMessages`, and then call `node.retryFailedMessage` or `node.removeFailedMessage` for each.',
+      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them.`,
     });
   const gauges: Health['gauges'] = [
     ...(health?.gauges ?? []),

@@ -1,0 +1,66 @@
+// `kommander messages`: lists, retries and removes the messages that have failed in a service.
+
+import type { Command } from 'commander';
+import type { FailedMessagesJson } from '../../http/operators/services/messages.ts';
+import { countIn } from '../arguments.ts';
+import { addClusterCommand, addCommand } from '../command.ts';
+import { callRoute } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { show } from '../terminal/output.ts';
+import { alignedLines, linesText } from '../terminal/table.ts';
+
+export function addMessageCommands(program: Command): void {
+  const group = addClusterCommand(program, {
+    name: 'messages',
+    summary: 'look after the messages that have failed',
+    examples: { 'See what has failed': 'kommander messages list wallet' },
+  });
+  const add = (name: string, summary: string, more = ''): Command =>
+    addCommand(group, {
+      name,
+      summary,
+      examples: { 'In the service wallet': `kommander messages ${name} wallet${more}` },
+    }).argument('<SERVICE>', 'the service in which they have failed');
+
+  add('list', 'print failed messages')
+    .option('--limit <N>', 'how many, up to 1000', '100')
+    .action(async (service: string, flags: { readonly limit: string }, command: Command) => {
+      const body = { service, limit: countIn('--limit', flags.limit, 1) };
+      const json = await callRoute<FailedMessagesJson>(targetOf(command), '/v1/messages/failed', {
+        body,
+      });
+      show(command, json, () => tableOf(json));
+    });
+
+  for (const [name, summary] of [
+    ['retry', 'run a failed message again'],
+    ['remove', 'delete a failed message'],
+  ] as const) {
+    const own = add(name, summary, ' 3-1mpdw29-7').argument('<ID>');
+    own.action(async (service: string, id: string) => {
+      const json = await callRoute<{ found: boolean }>(targetOf(own), `/v1/messages/${name}`, {
+        body: { service, id },
+      });
+      show(own, json, () => (json.found ? '' : 'there is no such failed message\n'));
+      if (!json.found) process.exitCode = 1;
+    });
+  }
+}
+
+function tableOf({ messages }: FailedMessagesJson): string {
+  if (messages.length === 0) return 'no failed messages\n';
+  const rows = messages.map(({ id, command, key, from, refusal, input }) => [
+    id,
+    command,
+    key || '-',
+    `${from.service} ${from.key}`,
+    refusal.details === undefined ? refusal.code : `${refusal.code} ${shortJson(refusal.details)}`,
+    shortJson(input),
+  ]);
+  return linesText(alignedLines([['id', 'command', 'key', 'from', 'failure', 'input'], ...rows]));
+}
+
+function shortJson(value: unknown): string {
+  const text = JSON.stringify(value) ?? '-';
+  return text.length > 72 ? `${text.slice(0, 71).toWellFormed()}…` : text;
+}

@@ -1,0 +1,43 @@
+// `POST /v1/messages/failed` lists the messages that have failed in a service, and `retry` and
+// `remove` beside it settle one.
+
+import type { Answer } from '../../../net/index.ts';
+import type { FailedMessage } from '../../../node/shared/api/events.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { HttpContext, Served } from '../../group.ts';
+import { plainJson } from '../../services/plain.ts';
+import { answerText } from '../../services/running.ts';
+import { optionsOf, someNumber, someText } from '../options.ts';
+import { serviceFor } from './lookup.ts';
+
+export interface FailedMessagesJson {
+  readonly messages: readonly FailedMessage[];
+}
+
+export async function listFailedMessages(served: Served, context: HttpContext): Promise<Answer> {
+  const { service, ...options } = await optionsOf(context, {
+    service: someText,
+    limit: someNumber,
+  });
+  const messages = await served.node.failedMessages(receiverNamed(served, service), options);
+  return { status: 200, body: `${answerText({ messages }, plainJson)}\n` };
+}
+
+export function settlingBy(
+  method: 'retryFailedMessage' | 'removeFailedMessage',
+): (served: Served, context: HttpContext) => Promise<Answer> {
+  return async (served, context) => {
+    const { service, id, signal } = await optionsOf(context, { service: someText, id: someText });
+    const receiver = receiverNamed(served, service);
+    const found = await served.node[method](receiver, id as string, { signal });
+    return { status: 200, body: `${JSON.stringify({ found })}\n` };
+  };
+}
+
+/** Findings know a service by its `name`, which need not be that in the option `machines`. */
+function receiverNamed(served: Served, name = ''): Parameters<Served['node']['failedMessages']>[0] {
+  const named = Object.values(served.namedMachines).find(
+    (machine) => (machine as { readonly definition?: AnyDefinition }).definition?.name === name,
+  );
+  return (named ?? serviceFor(served, name).machine) as never;
+}

@@ -1,0 +1,105 @@
+// What an operator and a limited token can do with messages and workflows through the port.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { type Client, createClient, createToken } from '../../src/client/with-recipes.ts';
+import { command, defineMachine, query } from '../../src/index.ts';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { eventually } from '../server/support.ts';
+import { runCommand } from '../support/command-line.ts';
+import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+
+const byKey = { key: (key: string) => key };
+let isBroken = true;
+const mint = defineMachine({
+  name: 'mint',
+  initial: () => new Map<string, number>(),
+  keyed: true,
+  commands: {
+    coin: command(byKey, (coins, key) => void coins.set(key, (coins.get(key) ?? 0) + 1)),
+    press: command(byKey, (coins, key) => {
+      if (isBroken) throw new Error('jammed');
+      coins.set(key, 1);
+    }),
+    order: command(byKey, (_, key, context) => {
+      context.send(mint.commands.press, key);
+    }),
+  },
+  queries: { count: query(byKey, (coins, key) => coins.get(key)) },
+});
+const coining = defineWorkflow('coining', (flow) => flow.call('c', mint.commands.coin, 'eve'));
+const writer = 'a-token-that-may-write-all-keys-and-sign';
+const starter = 'the-token-that-starts-runs';
+const reader = 'the-token-that-awaits-runs';
+
+let cluster: PortCluster | undefined;
+after(() => cluster?.[Symbol.asyncDispose]());
+// Opened by the first test that runs, because `npm test` leaves all of them out.
+async function opened(): Promise<PortCluster> {
+  const tokens = [
+    portTokens.full,
+    `${writer} write=*`,
+    `${starter} write=workflows:`,
+    `${reader} write=workflows: read=*`,
+  ];
+  const machines = { coins: mint, workflows: workflowMachine };
+  cluster ??= await portCluster({ a: { machines, http: { listen: '127.0.0.1:0', tokens } } });
+  return cluster;
+}
+
+test('only a token with full access can work on runs, and so reach any command (slow)', async (t) => {
+  const { url, node } = await opened();
+  const clientWith = (token: string): Client => createClient({ urls: [url('a')], token });
+  const open = (token: string): ReturnType<typeof openWorkflows> => {
+    const flows = openWorkflows(clientWith(token));
+    t.after(() => flows.close());
+    return flows;
+  };
+  const signed = await createToken({ signWith: writer, service: 'workflows', write: '*' });
+  for (const token of [writer, starter, signed]) {
+    const { take, save } = clientWith(token).service<typeof workflowMachine>('workflows');
+    const denied = { code: 'PERMISSION_DENIED', message: /needs a token with full access/ };
+    const shard = 'workflows:0';
+    await assert.rejects(take({ shard, workflows: ['coining'], count: 1, leaseMs: 1 }), denied);
+    await assert.rejects(save({ run: 'x', token: 1, changes: [], status: 'waiting' }), denied);
+  }
+  await open(starter).start(coining, undefined, { id: '1' });
+  open(portTokens.full).work([coining]);
+  await open(reader).result(coining, '1');
+  assert.equal(await node('a').service(mint).count('eve'), 1);
+
+  const headers = { authorization: `Bearer ${portTokens.full}` };
+  const document = await (await fetch(`${url('a')}/v1/openapi.json`, { headers })).text();
+  assert.match(document, /workflows\/start/);
+  assert.doesNotMatch(document, /workflows\/save/);
+});
+
+test('failed messages are listed, retried and removed as the finding says (slow)', async () => {
+  const { url, node } = await opened();
+  const { order, count } = node('a').service(mint);
+  const run = async (line: string, token = portTokens.full): Promise<string> => {
+    const environment = { KOMMANDER_URL: url('a'), KOMMANDER_HTTP_TOKEN: token };
+    const { stdout, stderr } = await runCommand(line.split(' '), environment);
+    return stdout + stderr;
+  };
+  for (const key of ['ada', 'bob']) await order(key, { waitForMessages: true });
+  let advice = '';
+  await eventually('the finding is there', async () => {
+    const { findings } = await node('a').explain();
+    advice = findings.find(({ cause }) => cause === 'messages-failed')?.nextStep ?? '';
+    return advice !== '';
+  });
+  const table = await run(/`kommander (.*?)`/.exec(advice)?.[1] ?? '');
+  assert.match(table, /press +ada +mint ada +COMMAND_FAILED +"ada"\n.*bob/);
+  const [ada, bob] = table.match(/^\w+-\S+/gm) ?? [];
+  const json: unknown = JSON.parse(await run('messages list coins --limit 1 --output json'));
+  assert.partialDeepStrictEqual(json, { messages: [{ id: ada, input: 'ada' }] });
+  assert.match(await run(`messages remove mint ${ada}`, writer), /PERMISSION_DENIED/);
+  isBroken = false;
+  assert.equal(await run(`messages retry mint ${ada}`), '');
+  assert.equal(await run(`messages remove mint ${bob}`), '');
+  assert.match(await run(`messages retry mint ${bob}`), /no such failed message/);
+  await eventually('it has run', async () => (await count('ada')) === 1);
+  assert.equal(await count('bob'), undefined);
+  assert.equal(await run('messages list mint'), 'no failed messages\n');
+});
