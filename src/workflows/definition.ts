@@ -71,6 +71,7 @@ export interface Flow {
    * service needs a `name`. `undo` is a command that takes the same input.
    *
    * @throws COMMAND_REFUSED with the code in `details.refusal`, and the details as `cause`
+   * @throws COMMAND_FAILED the command has thrown
    */
   call<Command extends AnyCommand>(
     this: void,

@@ -49,7 +49,7 @@ export class Link {
     const from = { query: 'backlogs' } as const;
     this.#onClosed = onClosed;
     if ('nodeId' in source) {
-      this.service = source.service(workflowMachine);
+      this.service = serviceOf(source);
       this.clock = source.clock ?? systemClock;
       this.#subscribe = (signal) => source.subscribe(workflowMachine, { from, signal });
     } else {
@@ -121,6 +121,17 @@ export class Link {
       }
       await new Promise<void>((resolve) => this.clock.setTimer(pauseMs, resolve));
     }
+  }
+}
+
+function serviceOf(node: KommanderNode): ServiceHandle<Machine> {
+  try {
+    return node.service(workflowMachine);
+  } catch (error) {
+    if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
+    throw invalid(
+      'this node keeps no workflows; add workflows: workflowMachine to the option machines of every node',
+    );
   }
 }
 

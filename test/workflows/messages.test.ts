@@ -2,8 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { command, defineMachine, isKommanderError, query } from '../../src/index.ts';
-import type { TestCluster } from '../../src/testing/index.ts';
+import {
+  command,
+  defineMachine,
+  isKommanderError,
+  type KommanderError,
+  query,
+} from '../../src/index.ts';
+import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import {
   defineWorkflow,
   openWorkflows,
@@ -151,4 +157,30 @@ test('a limit of concurrency holds for each key, across workers and waits', asyn
   await flows.signal(limited, 'a1', 'end');
   await until(cluster, () => begun.length > 3);
   assert.deepEqual(begun.slice(3), ['a4']);
+});
+
+test('a wrong call fails the run with its name, and a command that throws is no refusal', async () => {
+  const payment = { account: 'cy', amount: 1 };
+  const { deposit, statement } = wallet.commands;
+  const misspelt = undefined as never;
+  const wrong = defineWorkflow('wrong', (flow, how: string) => {
+    if (how === 'command') return flow.call('pay', misspelt as typeof deposit, payment);
+    if (how === 'undo') return flow.call('pay', deposit, payment, { undo: misspelt });
+    return flow
+      .call('read', statement, { ...payment, amount: -1 })
+      .catch((error: KommanderError) => `${error.code}: ${error.message}`);
+  });
+  flows.work([wrong]);
+  await assert.rejects(flows.run(wrong, 'command'), /failed: the call "pay": there is no such/);
+  await assert.rejects(flows.run(wrong, 'undo'), /the call "undo:pay": there is no such command/);
+  assert.equal(await cluster.node().service(wallet).balance('cy'), undefined);
+  assert.match(String(await flows.run(wrong, 'throws')), /^COMMAND_FAILED: .*message-failed/);
+});
+
+test('a node without the service of the workflows says what to add', async () => {
+  await using other = await testCluster({ nodes: 1, machines: { wallet } });
+  await assert.rejects(async () => {
+    await using lacking = openWorkflows(other.node());
+    await lacking.start(checkout, { account: 'a', amount: 1 });
+  }, /add workflows: workflowMachine/);
 });

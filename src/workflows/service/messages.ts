@@ -87,12 +87,19 @@ const unavailable = ownProblem(
   'it has taken effect, but its result is not data, or is too large for a message',
 );
 
+/** The text of the error may differ between replicas, so no state has it. */
+const thrown = ownProblem(
+  'COMMAND_FAILED',
+  "the command has thrown; the nodes' log event message-failed has its error",
+);
+
 /** Of the command that runs as `onReply`. */
 export function answerIn({ context }: Turn, to: Address): Answer {
   const { refusal, result } = context;
   if (refusal === undefined) return { ...to, state: 'done', value: result };
   const { code, details } = refusal;
   if (code === 'RESULT_UNAVAILABLE') return { ...to, state: 'done', error: unavailable };
+  if (code === 'COMMAND_FAILED') return { ...to, state: 'failed', error: thrown };
   const reason = code === 'INVALID_ARGUMENT' && typeof details === 'string' ? `: ${details}` : '';
   const error = ownProblem('COMMAND_REFUSED', `the command was refused: ${code}${reason}`, code);
   return { ...to, state: 'failed', error, value: details };

@@ -10,7 +10,7 @@ import { aDuration, aFlag, aFunction, checkOptions, msOf, type Rule, whole } fro
 import { stepName } from '../service/inputs.ts';
 import { type Change, type Kind, nameOf, sizeOf, undoPrefix } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { invalid, stored } from '../values.ts';
+import { invalid, problemOf, stored } from '../values.ts';
 
 /** A step, which the worker runs, or a wait, which the service ends. */
 export interface Task {
@@ -76,7 +76,8 @@ export function flowOf(asker: Asker): Flow {
     call: (name, command, input, options = {}) =>
       asker.ask(name, () => {
         checkOptions(`the call "${name}"`, options, { undo: aFunction });
-        const undo = options.undo && callOf(undoPrefix + name, options.undo, input);
+        // A misspelt command is undefined, and must not pass for a call without an undo.
+        const undo = 'undo' in options ? callOf(undoPrefix + name, options.undo, input) : undefined;
         return { ...callOf(name, command, input), undo: undo && (() => undo) };
       }),
     child: (name, workflow, input) =>
@@ -101,8 +102,13 @@ export function placeOf({ name, concurrency, concurrencyKey }: Workflow, input: 
 }
 
 function callOf(name: string, given: unknown, input: unknown): Task {
-  const { service: target, command, key } = addressOf(given, input);
-  return { name, kind: 'call', wait: { target, command, key, ...messageOf(name, input) } };
+  const message = messageOf(name, input);
+  try {
+    const { service: target, command, key } = addressOf(given, input);
+    return { name, kind: 'call', wait: { target, command, key, ...message } };
+  } catch (error) {
+    throw invalid(`the call "${name}": ${problemOf(error).message.replace(/^send: /, '')}`);
+  }
 }
 
 /** What the addresses of a message count. */
