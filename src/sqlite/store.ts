@@ -6,6 +6,7 @@ import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/sta
 import type { LogIndex } from '../raft/types.ts';
 import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
 import { Failure, outcomeCodec } from '../typed/commands/outcome.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
 import type { Instance } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
 import type {
@@ -351,6 +352,12 @@ export class SqliteStore implements ServiceStore {
         }),
       );
       await disk.install(files, () => this.#check());
+    } catch (cause) {
+      if (!reasonOf(cause).includes('file is not a database')) throw cause;
+      throw new FreeKommanderError(
+        'the snapshot is not a database. If the service has kept its state in memory so far, put that definition back, or give the new one another name in the option machines; while you develop, delete the data directory',
+        { code: 'APPLY_FAILED', cause },
+      );
     } finally {
       await disk.removeScratch(files);
     }

@@ -183,3 +183,11 @@ test('a damaged file, and a schema that was changed in place, are reported', asy
   writeFileSync(fileIn(directory), 'x'.repeat(8_192));
   await assert.rejects(start(machine), { code: 'APPLY_FAILED', message: /not a database/ });
 });
+
+test('the snapshot of a state in memory is refused with what to do', async () => {
+  await using replica = sqliteReplica(machine, newDirectory());
+  await assert.rejects(
+    async () => await replica.machine.restore(snapshotDataOf(new Uint8Array(200).fill(1))),
+    /not a database.*kept its state in memory/,
+  );
+});
