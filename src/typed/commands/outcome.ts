@@ -84,7 +84,7 @@ function ownFactsOf(thrown: unknown): ErrorFacts | undefined {
 
 function bugNote(thrown: unknown, isUndone: boolean): string {
   const changes = isUndone ? 'the command was undone' : 'what the command changed until then stays';
-  return ` (a ${errorClassOf(thrown)} is a bug in apply, not a refusal; ${changes})`;
+  return ` (a ${errorClassOf(thrown)} is a bug, not a refusal; ${changes})`;
 }
 
 /** The result of a command, or those of a batch. @throws the first failure */

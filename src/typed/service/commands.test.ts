@@ -63,7 +63,7 @@ test('a TypeError, RangeError or ReferenceError of any realm is a bug, and other
       assert.equal(first.cause, error);
       assert.equal(again.code, 'COMMAND_FAILED');
       assert.deepEqual(again.details, isBug ? { reason: 'no', bug: 'apply' } : { reason: 'no' });
-      assert.equal(again.message.includes(`a ${name} is a bug in apply`), isBug);
+      assert.equal(again.message.includes(`a ${name} is a bug, not a refusal`), isBug);
       assert.deepEqual(bugs, isBug ? [{ partitionId: 1, index: 7, error }] : []);
     }
 });

@@ -65,7 +65,7 @@ export async function awaitMessages(
       ? cause
       : ({ code: 'WAIT_TIMEOUT', details: { timeoutMs: options.timeoutMs } } as const);
     throw new FreeKommanderError(
-      'the command has taken effect, but the wait for its messages has ended; they will still run. Repeat it only with the same idempotencyKey',
+      'the command has taken effect, but the wait for its messages has ended; they will still run, and explain says why if they wait for long. Repeat it only with the same idempotencyKey',
       { code, details, cause, mayHaveCommitted: true },
     );
   }
