@@ -2,13 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import {
-  command,
-  defineMachine,
-  isKommanderError,
-  type KommanderError,
-  query,
-} from '../../src/index.ts';
+import { command, defineMachine, isKommanderError, query } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import {
   defineWorkflow,
@@ -162,19 +156,19 @@ test('a limit of concurrency holds for each key, across workers and waits', asyn
 test('a wrong call fails the run with its name, and a command that throws is no refusal', async () => {
   const payment = { account: 'cy', amount: 1 };
   const { deposit, statement } = wallet.commands;
-  const misspelt = undefined as never;
-  const wrong = defineWorkflow('wrong', (flow, how: string) => {
-    if (how === 'command') return flow.call('pay', misspelt as typeof deposit, payment);
+  const misspelt = undefined as unknown as typeof deposit;
+  const wrong = defineWorkflow('wrong', (flow, how: string): Promise<unknown> => {
+    if (how === 'command') return flow.call('pay', misspelt, payment);
     if (how === 'undo') return flow.call('pay', deposit, payment, { undo: misspelt });
     return flow
       .call('read', statement, { ...payment, amount: -1 })
-      .catch((error: KommanderError) => `${error.code}: ${error.message}`);
+      .catch((error: unknown) => isKommanderError(error, 'COMMAND_FAILED') && error.message);
   });
   flows.work([wrong]);
   await assert.rejects(flows.run(wrong, 'command'), /failed: the call "pay": there is no such/);
   await assert.rejects(flows.run(wrong, 'undo'), /the call "undo:pay": there is no such command/);
   assert.equal(await cluster.node().service(wallet).balance('cy'), undefined);
-  assert.match(String(await flows.run(wrong, 'throws')), /^COMMAND_FAILED: .*message-failed/);
+  assert.match(String(await flows.run(wrong, 'throws')), /has thrown.*message-failed/);
 });
 
 test('a node without the service of the workflows says what to add', async () => {

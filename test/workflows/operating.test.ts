@@ -43,13 +43,14 @@ async function opened(): Promise<PortCluster> {
     `${reader} write=workflows: read=*`,
   ];
   const machines = { coins: mint, workflows: workflowMachine };
-  cluster ??= await portCluster({ a: { machines, http: { listen: '127.0.0.1:0', tokens } } });
+  const options = { machines, http: { listen: '127.0.0.1:0', tokens } };
+  cluster ??= await portCluster({ a: options });
   return cluster;
 }
 
 test('only a token with full access can work on runs, and so reach any command (slow)', async (t) => {
-  const { url, node } = await opened();
-  const clientWith = (token: string): Client => createClient({ urls: [url('a')], token });
+  const own = await opened();
+  const clientWith = (token: string): Client => createClient({ urls: [own.url('a')], token });
   const open = (token: string): ReturnType<typeof openWorkflows> => {
     const flows = openWorkflows(clientWith(token));
     t.after(() => flows.close());
@@ -57,35 +58,41 @@ test('only a token with full access can work on runs, and so reach any command (
   };
   const signed = await createToken({ signWith: writer, service: 'workflows', write: '*' });
   for (const token of [writer, starter, signed]) {
-    const { take, save } = clientWith(token).service<typeof workflowMachine>('workflows');
+    const service = clientWith(token).service<typeof workflowMachine>('workflows');
     const denied = { code: 'PERMISSION_DENIED', message: /needs a token with full access/ };
     const shard = 'workflows:0';
-    await assert.rejects(take({ shard, workflows: ['coining'], count: 1, leaseMs: 1 }), denied);
-    await assert.rejects(save({ run: 'x', token: 1, changes: [], status: 'waiting' }), denied);
+    await assert.rejects(
+      service.take({ shard, workflows: ['coining'], count: 1, leaseMs: 1 }),
+      denied,
+    );
+    await assert.rejects(
+      service.save({ run: 'x', token: 1, changes: [], status: 'waiting' }),
+      denied,
+    );
   }
   await open(starter).start(coining, undefined, { id: '1' });
   open(portTokens.full).work([coining]);
   await open(reader).result(coining, '1');
-  assert.equal(await node('a').service(mint).count('eve'), 1);
+  assert.equal(await own.node('a').service(mint).count('eve'), 1);
 
   const headers = { authorization: `Bearer ${portTokens.full}` };
-  const document = await (await fetch(`${url('a')}/v1/openapi.json`, { headers })).text();
+  const document = await (await fetch(`${own.url('a')}/v1/openapi.json`, { headers })).text();
   assert.match(document, /workflows\/start/);
   assert.doesNotMatch(document, /workflows\/save/);
 });
 
 test('failed messages are listed, retried and removed as the finding says (slow)', async () => {
-  const { url, node } = await opened();
-  const { order, count } = node('a').service(mint);
+  const own = await opened();
+  const coins = own.node('a').service(mint);
   const run = async (line: string, token = portTokens.full): Promise<string> => {
-    const environment = { KOMMANDER_URL: url('a'), KOMMANDER_HTTP_TOKEN: token };
+    const environment = { KOMMANDER_URL: own.url('a'), KOMMANDER_HTTP_TOKEN: token };
     const { stdout, stderr } = await runCommand(line.split(' '), environment);
     return stdout + stderr;
   };
-  for (const key of ['ada', 'bob']) await order(key, { waitForMessages: true });
+  for (const key of ['ada', 'bob']) await coins.order(key, { waitForMessages: true });
   let advice = '';
   await eventually('the finding is there', async () => {
-    const { findings } = await node('a').explain();
+    const { findings } = await own.node('a').explain();
     advice = findings.find(({ cause }) => cause === 'messages-failed')?.nextStep ?? '';
     return advice !== '';
   });
@@ -99,7 +106,7 @@ test('failed messages are listed, retried and removed as the finding says (slow)
   assert.equal(await run(`messages retry mint ${ada}`), '');
   assert.equal(await run(`messages remove mint ${bob}`), '');
   assert.match(await run(`messages retry mint ${bob}`), /no such failed message/);
-  await eventually('it has run', async () => (await count('ada')) === 1);
-  assert.equal(await count('bob'), undefined);
+  await eventually('it has run', async () => (await coins.count('ada')) === 1);
+  assert.equal(await coins.count('bob'), undefined);
   assert.equal(await run('messages list mint'), 'no failed messages\n');
 });
