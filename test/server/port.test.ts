@@ -25,9 +25,12 @@ const headers = { authorization: `Bearer ${token}` };
 const listen = '127.0.0.1:0';
 
 async function open(t: TestContext, options: Partial<StartOptions>): Promise<KommanderNode> {
+  const opened: KommanderNode[] = [];
+  // Hooks run in order, and the node must be closed before its directory is removed.
+  t.after(() => opened[0]?.close());
   const data = await newDirectory(t);
   const node = await openNode({ data, machines: { shows }, tickMs: 10, logger() {}, ...options });
-  t.after(() => node.close());
+  opened.push(node);
   return node;
 }
 
