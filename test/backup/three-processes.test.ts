@@ -21,7 +21,7 @@ import { until } from '../support/until.ts';
 import { type Account, type Acknowledged, firstBalance, wallet } from '../support/wallet.ts';
 
 const lagMsMax = 5_000;
-const restoreCount = sized(10, 20);
+const restoreCount = 20;
 const stageMs = sized(1_500, 6_000);
 const place = { region: s3.s3Region, key: '0f'.repeat(32) };
 const bucket = `s3://${s3.s3Bucket}/wallet`;
@@ -129,11 +129,12 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
     { length: restoreCount },
     (_, at) => firstMs + (at + random.unit()) * partMs,
   );
-  try {
-    for (const atMs of [...times.map(Math.ceil), beforeMergeMs, lastMs]) {
+  const waiting = [...times.map(Math.ceil), beforeMergeMs, lastMs];
+  const keepRestoring = async (port: number): Promise<void> => {
+    for (let atMs = waiting.shift(); atMs !== undefined; atMs = waiting.shift()) {
       tell(`restoring to ${new Date(atMs).toISOString()}`);
-      const path = join(directory, `restored-${atMs}`);
-      const single = { nodeId: 'x', members: { x: `127.0.0.1:${ports[0]}` } };
+      const path = join(directory, `restored-${waiting.length}`);
+      const single = { nodeId: 'x', members: { x: `127.0.0.1:${port}` } };
       const { partitions } = await restoreBackup({
         ...{ from: bucket, endpoint: store.endpoint, credentials: () => s3.s3Keys, ...place },
         ...{ at: new Date(atMs), wal: segmentWal({ path }), ...single },
@@ -144,6 +145,10 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
       await using node = await openNode({ ...options, machines: { wallet } });
       checkRestored(new Map(await node.service(wallet).all()), steps, atMs);
     }
+  };
+  try {
+    // Several at a time, because each waits for its elections.
+    await Promise.all(ports.map(keepRestoring));
   } catch (error) {
     t.diagnostic(story.join('\n'));
     throw error;
