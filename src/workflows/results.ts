@@ -14,7 +14,7 @@ interface Waiter {
   stamp: string | undefined;
   /** An event may have passed before the first answer. */
   mustAsk: boolean;
-  readonly end: (ending: Ending | { readonly thrown: unknown }) => void;
+  readonly end: (ending: Ending | { readonly thrown: Error }) => void;
 }
 
 export class Results {
@@ -41,7 +41,7 @@ export class Results {
         if (waiters.size === 0) this.#forget(run);
         timer?.cancel();
         signal?.removeEventListener('abort', onAbort);
-        if ('thrown' in ending) reject(ending.thrown as Error);
+        if ('thrown' in ending) reject(ending.thrown);
         else if (ending.status === 'completed') resolve(stored('the result', ending.result).value);
         else reject(failureOf(ending));
       };
@@ -55,13 +55,13 @@ export class Results {
       this.#stopListening ??= this.#link.listen((news) => this.#hear(news));
       begin().then(
         (answer) => this.#note(waiter, answer),
-        (thrown: unknown) => end({ thrown }),
+        (thrown: unknown) => end({ thrown: thrown as Error }),
       );
     });
   }
 
   fail(thrown: unknown): void {
-    for (const waiter of this.#all()) waiter.end({ thrown });
+    for (const waiter of this.#all()) waiter.end({ thrown: thrown as Error });
   }
 
   #all(): Waiter[] {
@@ -99,7 +99,7 @@ export class Results {
       (answer) => this.#note(waiter, answer),
       (thrown: unknown) => {
         if (passes(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#ask(waiter));
-        else waiter.end({ thrown });
+        else waiter.end({ thrown: thrown as Error });
       },
     );
   }

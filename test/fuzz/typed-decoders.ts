@@ -173,7 +173,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'binary-call',
-    covers: ['typed/data/binary-json.ts#binaryIn'],
+    covers: ['typed/data/binary-json.ts#decodeBinary'],
     form: 'bytes',
     samples: [...calls, { ...calls[0], inputs: [['hamlet', 'é', -0.5, null, true]] }].flatMap(
       (call) => encodeBinaryCall(call as Call) ?? [],

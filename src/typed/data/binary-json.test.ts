@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isJson } from '../../base/json-flaws.ts';
-import { binaryIn, binaryLimits, binaryOf } from './binary-json.ts';
+import { binaryLimits, decodeBinary, encodeBinary } from './binary-json.ts';
 
-const again = (value: unknown): unknown => binaryIn(binaryOf(value) ?? new Uint8Array());
+const again = (value: unknown): unknown => decodeBinary(encodeBinary(value) ?? new Uint8Array());
 
 test('a value comes back as it does from JSON, and no other value is written', () => {
   const values = fc.oneof(
@@ -19,12 +19,12 @@ test('a value comes back as it does from JSON, and no other value is written', (
   fc.assert(
     fc.property(fc.string(), values, (key, value) => {
       const call = ['put', key, value, { key }];
-      const bytes = binaryOf(call);
+      const bytes = encodeBinary(call);
       if (bytes === undefined) return;
       writtenCount += 1;
       assert.ok(isJson(call));
-      assert.deepEqual(binaryIn(bytes), JSON.parse(JSON.stringify(call)));
-      assert.equal(JSON.stringify(binaryIn(bytes)), JSON.stringify(call));
+      assert.deepEqual(decodeBinary(bytes), JSON.parse(JSON.stringify(call)));
+      assert.equal(JSON.stringify(decodeBinary(bytes)), JSON.stringify(call));
     }),
     { seed: 1, numRuns: 400 },
   );
@@ -40,7 +40,7 @@ test('the bytes of a call never change', () => {
     { to: 'é', sum: -0.5, tags: [true, false, null], no: undefined },
   ];
   assert.equal(
-    Buffer.from(binaryOf(call) ?? []).toString('hex'),
+    Buffer.from(encodeBinary(call) ?? []).toString('hex'),
     '01080505037061790602c3a9030103ac020902746f070373756d04000000000000e0bf0474616773080302010000',
   );
 });
@@ -57,7 +57,7 @@ test('what JSON treats specially, or refuses, is left to it', () => {
     '\ud800',
     Number.NaN,
   ];
-  for (const value of special) assert.equal(binaryOf([value]), undefined);
+  for (const value of special) assert.equal(encodeBinary([value]), undefined);
 });
 
 test('a value beyond the limits is left to JSON, and too deep a one is not read', () => {
@@ -71,10 +71,10 @@ test('a value beyond the limits is left to JSON, and too deep a one is not read'
   ];
   for (const [within, beyond] of pairs) {
     assert.deepEqual(again(within), within);
-    assert.equal(binaryOf(beyond), undefined);
+    assert.equal(encodeBinary(beyond), undefined);
   }
   const deep = Uint8Array.of(1, ...new Array<number[]>(depthMax + 1).fill([8, 1]).flat(), 0);
-  assert.throws(() => binaryIn(deep), MalformedBytesError);
+  assert.throws(() => decodeBinary(deep), MalformedBytesError);
 });
 
 test('a getter that encodes another value does not spoil either', () => {
@@ -82,11 +82,11 @@ test('a getter that encodes another value does not spoil either', () => {
   const outer = {
     first: 'one',
     get second() {
-      inner = binaryOf(['inner']);
+      inner = encodeBinary(['inner']);
       return 'two';
     },
   };
   assert.deepEqual(again(outer), { first: 'one', second: 'two' });
   assert.deepEqual(again(['later']), ['later']);
-  assert.deepEqual(binaryIn(inner ?? new Uint8Array()), ['inner']);
+  assert.deepEqual(decodeBinary(inner ?? new Uint8Array()), ['inner']);
 });

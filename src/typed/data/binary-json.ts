@@ -39,7 +39,7 @@ let slabBuffer = slab.buffer;
 let slabUsed = 0;
 
 /** Undefined for a value beyond `binaryLimits`, and for any that is not plainly JSON. */
-export function binaryOf(value: unknown): Uint8Array | undefined {
+export function encodeBinary(value: unknown): Uint8Array | undefined {
   if (slabUsed + binaryLimits.bytesMax > slab.length) {
     slab = Buffer.alloc(slabBytes);
     slabBuffer = slab.buffer;
@@ -55,7 +55,7 @@ export function binaryOf(value: unknown): Uint8Array | undefined {
 }
 
 /** @throws MalformedBytesError */
-export function binaryIn(bytes: Uint8Array): unknown {
+export function decodeBinary(bytes: Uint8Array): unknown {
   const reader = new Reader(bytes);
   const value = reader.value(0);
   if (reader.source.remaining === 0) return value;

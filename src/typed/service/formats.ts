@@ -5,7 +5,7 @@
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
 import { isJson } from '../../base/json-flaws.ts';
-import { binaryIn, binaryOf, binaryTag } from '../data/binary-json.ts';
+import { binaryTag, decodeBinary, encodeBinary } from '../data/binary-json.ts';
 import { jsonBytes, jsonIn } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 
@@ -38,7 +38,7 @@ export function encodeCall(call: Call): Uint8Array {
 
 /** A form that is quicker to write and to read; undefined if the call is too long or no JSON. */
 export function encodeBinaryCall(call: Call): Uint8Array | undefined {
-  return binaryOf(fieldsOf(call));
+  return encodeBinary(fieldsOf(call));
 }
 
 function fieldsOf(call: Call): readonly unknown[] {
@@ -74,7 +74,7 @@ export function decodeCall(bytes: Uint8Array): Call {
 }
 
 function fieldsIn(bytes: Uint8Array): unknown {
-  if (bytes[0] === binaryTag) return binaryIn(bytes);
+  if (bytes[0] === binaryTag) return decodeBinary(bytes);
   // A table begins with `[1`, and the JSON of a call with `["`.
   return bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
 }
