@@ -79,7 +79,7 @@ function sentBlueprint(
   if (blueprint === undefined)
     throw invalidOption(
       name,
-      `cannot be made again in a worker thread: it is in memory, wrapped, or your own. Use ${builtIn[name]}, pass your own through portable(), or omit the option worker`,
+      `cannot be made again in a worker thread: it is in memory, wrapped, or your own; use ${builtIn[name]}, pass your own through portable(), or omit the option worker`,
     );
   // `import.meta.url` is undefined in CommonJS that a compiler or bundler has made.
   if (typeof blueprint.module !== 'string')
