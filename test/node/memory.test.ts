@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { defineMachine } from '../../src/index.ts';
-import { noticeElectionsMax } from '../../src/node/replica/memory/measuring.ts';
+import { ampleLimits, noticeElectionsMax } from '../../src/node/replica/memory/measuring.ts';
 import { askedMax } from '../../src/node/replica/memory/state-sizes.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { MemoryReading } from '../../src/ports/memory-gauge.ts';
@@ -350,4 +350,29 @@ test('a replica that is sent a snapshot which does not fit stops, and refuses no
   assert.match(node.status().partitions[1]?.stopped ?? '', /does not fit into its heap/);
   await cluster.run(2 * electionMs);
   assert.equal(await cluster.outcome(cluster.add('a')), 'written');
+});
+
+test('a node with gigabytes of room measures only after many entries, or in its round', async () => {
+  let [count, limitBytes] = [0, 2 * ampleLimits.roomBytes];
+  const read = (): MemoryReading => {
+    count += 1;
+    const limits = { heapLimitBytes: limitBytes, residentLimitBytes: limitBytes };
+    return { heapBytes: mib, residentBytes: mib, ...limits };
+  };
+  const settings = { memoryGauge: { read }, tickMs: 10, electionTicks: 10 };
+  const cluster = nodeCluster({ nodes: 1, settings });
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  async function countInTenTicks(entryCount: number): Promise<number> {
+    await cluster.run(100);
+    count = 0;
+    const entries = Array.from({ length: entryCount }, () => ({ type: 'add', data: text('x') }));
+    for (let tick = 0; tick < 10; tick++)
+      await Promise.all([cluster.node('a').replicate(1, entries), cluster.run(10)]);
+    return count;
+  }
+  assert.equal(await countInTenTicks(1), 1);
+  assert.equal(await countInTenTicks(ampleLimits.entryCount), 10);
+  limitBytes = ampleLimits.roomBytes;
+  assert.equal(await countInTenTicks(1), 10);
 });

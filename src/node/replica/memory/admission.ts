@@ -8,14 +8,14 @@ import { sizeText } from '../../../base/wording.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
+import type { MemoryLimit } from '../../shared/index.ts';
 import { typeText } from '../../shared/index.ts';
 import type { Write } from '../proposals/write.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReceipt, keyPrefix } from '../state/ledger.ts';
 import type { Shortage } from '../state/memory.ts';
 import type { Partition } from '../state/partition.ts';
-import { measureMemory } from './measuring.ts';
+import { measureMemory, roomBytesOf } from './measuring.ts';
 import { holdsState, needsMemory } from './state-sizes.ts';
 
 /**
@@ -47,12 +47,6 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const refusal = refusalOf(replicas, partition);
   if (refusal === undefined || isRepeated(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
-}
-
-/** What is left below the lowest limit. */
-function roomBytesOf({ process, quotaBytes = Infinity, fullness }: MemoryStatus): number {
-  if (process === undefined) return 0;
-  return (1 - fullness) * Math.min(process.heapLimitBytes, process.residentLimitBytes, quotaBytes);
 }
 
 /**

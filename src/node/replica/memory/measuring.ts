@@ -9,7 +9,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, connectedIds, isConnected, takesCalls } from '../../peers/index.ts';
-import type { MemoryLimit } from '../../shared/index.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
 import { fullnessOf, limitsIn, usesOf } from '../../shared/index.ts';
 
 import { isCrowded } from '../replicas.ts';
@@ -23,6 +23,12 @@ import { isShort, refusalMark } from './tolerance.ts';
  * collects garbage.
  */
 export const noticeElectionsMax = 15;
+
+/**
+ * A node with this much room, which has applied fewer entries than this, waits for its next round.
+ * At low rates, a measurement at every tick would take up to a tenth of its time.
+ */
+export const ampleLimits = { roomBytes: 2_147_483_648, entryCount: 256 } as const;
 
 type Notice = Pick<Shortage, 'limit' | 'limitBytes' | 'firstNewId'> & {
   readonly partitionIds: readonly PartitionId[];
@@ -58,11 +64,19 @@ export function tickMemory(replicas: Replicas): boolean {
     if (isStale || isGone) memory.shortages.delete(nodeId);
   }
   const isRound = tickCount % settings.electionTicks === 0;
+  const dueCount = roomBytesOf(memory.status) < ampleLimits.roomBytes ? 1 : ampleLimits.entryCount;
   const isChanged =
-    memory.appliedEntries !== replicas.meters.appliedEntries || memory.phase !== phaseOf(replicas);
+    replicas.meters.appliedEntries - memory.appliedEntries >= dueCount ||
+    memory.phase !== phaseOf(replicas);
   if (!isRound && !isChanged) return false;
   measureMemory(replicas, isRound);
   return true;
+}
+
+/** What is left below the lowest limit. */
+export function roomBytesOf({ process, quotaBytes = Infinity, fullness }: MemoryStatus): number {
+  if (process === undefined) return 0;
+  return (1 - fullness) * Math.min(process.heapLimitBytes, process.residentLimitBytes, quotaBytes);
 }
 
 function phaseOf({ memory: { status }, snapshots, comparisons }: Replicas): MemoryNeeds['phase'] {
