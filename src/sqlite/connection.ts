@@ -175,7 +175,8 @@ export class Connection {
     this.check();
     useTemporaryDirectory(this.#temporaryDirectory);
     try {
-      this.own(sql).run();
+      // Unlike `run`, this makes no object for the result.
+      this.own(sql).get();
     } catch (error) {
       throw this.fail(error);
     }

@@ -14,7 +14,8 @@ import { lastRowid, ownPrefix, quoted } from './sql.ts';
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 
-const changes = { insert: 1, update: 2, delete: 3 } as const;
+/** As floats, which reach JavaScript more quickly than integers, and have the same hash. */
+const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
 
 /** Begins to watch `tables`. The triggers belong to the connection, and are not in the file. */
@@ -24,7 +25,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   connection.sums = summary.sums.map(([, sum]) => sum);
   const options = { varargs: true, useBigIntArguments: true };
   connection.raw.function(`${ownPrefix}_changed`, options, (number, key, formerKey, ...values) => {
-    const at = Number(number);
+    const at = number as number;
     checkRow(connection, tables[at] as Table, key, values[1]);
     if (formerKey !== null && formerKey !== connection.scope?.sources.key)
       connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
@@ -50,7 +51,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     for (const [change, values] of Object.entries(given).slice(0, isOwn ? 1 : undefined))
       connection.raw.exec(
         `CREATE TEMP TRIGGER ${ownPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
-          BEGIN SELECT ${ownPrefix}_changed(${at}, ${values}); END`,
+          BEGIN SELECT ${ownPrefix}_changed(${at}.0, ${values}); END`,
       );
   }
 }
