@@ -51,7 +51,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'Retention deletes a base that is older than the first kept cut, but still serves it.',
     profile: 'quick',
     model: 'continuous-backups',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'needlessRule', change: { only: 'left', of: '&&' } }],
   },
 ];

@@ -300,7 +300,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 42,
+    seed: 3,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -394,7 +394,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 12,
+    seed: 23,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -417,14 +417,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'write-behind-step',
     says: 'A leader appends writes behind a split or seal that it has not applied yet.',
     profile: 'ranges',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'isFenced', change: { returns: 'false' } }],
   },
   {
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 12,
+    seed: 34,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -474,7 +474,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'borrowed-base-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
-    seed: 3,
+    seed: 8,
     places: [{ function: 'isNeededBySplit', change: { returns: 'false' } }],
   },
   {
@@ -495,7 +495,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 51,
+    seed: 29,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

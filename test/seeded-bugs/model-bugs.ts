@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 42,
+    seed: 4,
     // Either of the two would raise the stamp.
     places: [
       { function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } },
@@ -396,7 +396,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 6,
+    seed: 1,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -425,7 +425,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 3,
+    seed: 2,
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -591,7 +591,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The time of a node follows every jump of its wall clock, and its timestamps never come back.',
     profile: 'everything',
     model: 'everything',
-    seed: 9,
+    seed: 8,
     places: [
       { function: 'significant', beside: 'steadyClock', change: { returns: '0' } },
       { function: 'stepTime', change: { returns: 'undefined' } },
