@@ -261,6 +261,40 @@ test('a command sends a job to a queue', async () => {
   assert.deepEqual((await recipes.queue('q').take()).value, { to: 'x' });
 });
 
+test('options of a message that would have no effect fail the command, which sends nothing', async () => {
+  let options: unknown;
+  const lax = defineMachine({
+    name: 'lax',
+    initial: () => ({ count: 0 }),
+    commands: {
+      pay: (_state, _input: undefined, { send }) => {
+        send(lax.commands.refund, undefined, options as never);
+      },
+      refund: (state) => (state.count += 1),
+    },
+  });
+  await using cluster = await testCluster({ nodes: 1, machines: { lax } });
+  const { pay, refund } = cluster.node().service(lax);
+  const own = lax.commands.refund;
+  for (const [given, message] of [
+    [{ onRefusal: undefined }, /onRefusal: it is undefined; give a command like wallet.commands/],
+    [{ onReply: undefined }, /onReply: it is undefined/],
+    [{ onRefusal: 'refnd' }, /onRefusal: the machine has no command "refnd"/],
+    [{ onRefusal: first.commands.pin }, /"pin" is a command of board, not of this service/],
+    [{ onRefused: own }, /its option is onRefusal, not "onRefused"/],
+    [{ onRefusal: own, onReply: own }, /give onRefusal alone, or onReply and tag/],
+    [{ tag: 1 }, /give onRefusal alone, or onReply and tag/],
+    [own, /its options must be an object/],
+    ['refund', /its options must be an object/],
+    [null, /its options must be an object/],
+  ] as const) {
+    options = given;
+    await assert.rejects(pay(), { code: 'COMMAND_FAILED', message });
+  }
+  await cluster.settle();
+  assert.equal(await refund(), 1);
+});
+
 test('the compiler checks the command and the input of a message and of a timer', () => {
   const checked = defineMachine({
     name: 'checked',

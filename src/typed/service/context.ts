@@ -131,17 +131,9 @@ export class Context implements CommandContext {
         throw new RangeError(
           `send: an input may have ${messageLimits.lengthMax} characters as JSON; send a part, or a reference`,
         );
-      const isReply = options !== undefined && 'onReply' in options;
-      const known = isReply ? ['onReply', 'tag'] : ['onRefusal'];
-      const [odd] = Object.keys(options ?? {}).filter((name) => !known.includes(name));
-      if (odd !== undefined)
-        throw new TypeError(
-          `send: its option is onRefusal, not ${shown(odd)}; or give onReply and tag`,
-        );
-      const option = isReply ? 'onReply' : 'onRefusal';
-      const hasAnswer = options !== undefined && option in options;
-      const onRefusal = hasAnswer ? this.#ownCommand(option, options[option]) : undefined;
-      const tag = isReply ? encodedArgument('send', options.tag) : undefined;
+      const option = options === undefined ? undefined : answerOptionOf(options);
+      const onRefusal = option && this.#ownCommand(option, options?.[option]);
+      const tag = option === 'onReply' ? encodedArgument('send', options?.tag) : undefined;
       if (tag !== undefined && tag.length > messageLimits.tagLengthMax)
         throw new RangeError(
           `send: a tag may have ${messageLimits.tagLengthMax} characters as JSON`,
@@ -173,7 +165,12 @@ export class Context implements CommandContext {
     const { service, command = target } = placeOf(target) ?? {};
     const isOwn = !service || !definition.name || service === definition.name;
     if (isOwn && commands.has(command as string)) return command as string;
-    throw new TypeError(`${method}: the machine has no command ${shown(command)}`);
+    if (target === undefined && method !== 'setTimer')
+      throw new TypeError(`${method}: it is undefined; give a command like wallet.commands.refund`);
+    const problem = isOwn
+      ? `the machine has no command ${shown(command)}`
+      : `${shown(command)} is a command of ${service}, not of this service`;
+    throw new TypeError(`${method}: ${problem}`);
   }
 
   #add(effect: Effect, length: number): void {
@@ -193,6 +190,22 @@ export class Context implements CommandContext {
     const seed = [entry.partitionId, entry.index, entry.timestamp, ordinal, this.#drawCount++];
     return createHash('sha256').update(seed.join()).digest();
   }
+}
+
+/** The option that names the command of the answer. One that would be ignored is a mistake. */
+function answerOptionOf(options: unknown): 'onRefusal' | 'onReply' | undefined {
+  if (typeof options !== 'object' || options === null)
+    throw new TypeError('send: its options must be an object, such as { onRefusal: … }');
+  const option = 'onReply' in options ? 'onReply' : 'onRefusal';
+  for (const name of Object.keys(options)) {
+    if (name === option || (name === 'tag' && option === 'onReply')) continue;
+    throw new TypeError(
+      name === 'tag' || name === 'onRefusal'
+        ? 'send: give onRefusal alone, or onReply and tag'
+        : `send: its option is onRefusal, not ${shown(name)}; or give onReply and tag`,
+    );
+  }
+  return option in options ? option : undefined;
 }
 
 function refuse(code: string, details?: unknown): never {
