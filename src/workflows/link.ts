@@ -10,7 +10,7 @@ import {
   systemClock,
 } from '../index.ts';
 import { workflowMachine } from './service/machine.ts';
-import type { Ending, Entry } from './service/state.ts';
+import { type Ending, type Entry, serviceName } from './service/state.ts';
 import type { Backlog, Script, Tail } from './service/views.ts';
 import { invalid } from './values.ts';
 
@@ -43,7 +43,7 @@ export class Link {
   #isLingering = false;
 
   /** @param onClosed is called when the node or client turns out to be closed */
-  constructor(source: KommanderNode | Client, name: string, onClosed: () => void) {
+  constructor(source: KommanderNode | Client, onClosed: () => void) {
     if (typeof source?.service !== 'function')
       throw invalid('give openWorkflows a node or a client');
     const from = { query: 'backlogs' } as const;
@@ -53,9 +53,9 @@ export class Link {
       this.clock = source.clock ?? systemClock;
       this.#subscribe = (signal) => source.subscribe(workflowMachine, { from, signal });
     } else {
-      this.service = source.service<Machine>(name) as ServiceHandle<Machine>;
+      this.service = source.service<Machine>(serviceName) as ServiceHandle<Machine>;
       this.clock = systemClock;
-      this.#subscribe = (signal) => source.subscribe<Machine, 'backlogs'>(name, { from, signal });
+      this.#subscribe = (signal) => source.subscribe<Machine, 'backlogs'>(serviceName, { from, signal });
     }
   }
 

@@ -26,15 +26,10 @@ const runRules = { ...startRules, ...waitRules };
 /**
  * Starts, watches and runs workflows. The nodes need `workflowMachine` in their `machines`.
  *
- * @param options.service the name that it has there, for a client. Default: `workflows`
  * @throws INVALID_ARGUMENT, INVALID_OPTION
  */
-export function openWorkflows(
-  source: KommanderNode | Client,
-  options: { readonly service?: string } = {},
-): Workflows {
-  checkOptions('openWorkflows', options, { service: [v.string(), 'a text'] });
-  const link = new Link(source, options.service ?? 'workflows', () => void close({ timeoutMs: 0 }));
+export function openWorkflows(source: KommanderNode | Client): Workflows {
+  const link = new Link(source, () => void close({ timeoutMs: 0 }));
   const { service } = link;
   const results = new Results(link);
   const workers = new Set<RunWorker>();

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import * as v from 'valibot';
 import { command, defineMachine, type KommanderNode, query } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
+import { checkDeployment, testCluster } from '../../src/testing/index.ts';
 import { audit, bankIn } from '../support/bank.ts';
 
 const exact = { surplus: 0, faults: [] };
@@ -217,6 +217,43 @@ test('messages wait for their service and its version, and refuse only the comma
   assert.deepEqual(await node.service(second).notes('x'), ['nailed']);
   assert.deepEqual(await node.service(author).refusals(), ['', 'MACHINE_VERSION']);
   assert.deepEqual(await causesAt(node), []);
+});
+
+test('a deployment that changes or swaps names is refused, and waiting messages find their receiver', async () => {
+  const named = (name: string) =>
+    defineMachine({
+      name,
+      initial: () => new Map<string, string[]>(),
+      commands: first.commands,
+      queries: first.queries,
+    });
+  const machines = { author, board: first, wall: named('wall') };
+  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 6 });
+  const { write } = cluster.node().service(author);
+  await write({ from: 'a', note: { to: 'x' } });
+  for (const [changed, message] of [
+    [{ board: named('plank') }, /has "board", whose definition has the name "plank"/],
+    [{ board: named('wall'), wall: named('board') }, /whose definition has the name "wall"/],
+  ] as const) {
+    const restart = cluster.restart('a', { machines: { ...machines, ...changed } });
+    await assert.rejects(restart, { code: 'INVALID_OPTION', message });
+  }
+  const renamed = { author, plank: named('plank'), wall: machines.wall };
+  await assert.rejects(cluster.restart('a', { machines: renamed }), /"plank" and lacks "board"/);
+  await assert.rejects(
+    cluster.restart('a', { machines: renamed, stateMachine: renamed.plank }),
+    /stateMachine is a service with the name "plank"/,
+  );
+  const sound = { machines, stateMachine: undefined, holdGeneration: undefined };
+  const node = await cluster.restart('a', sound);
+  await cluster.advance(1_000);
+  assert.deepEqual(await node.service(first).notes('x'), ['-']);
+});
+
+test('checkDeployment gives a service its own name, and finds a change of it', async () => {
+  const check = { from: first, load: async () => {}, cluster: { nodes: 1 } };
+  await checkDeployment({ ...check, to: second });
+  await assert.rejects(checkDeployment({ ...check, to: author }), /has the name "author"/);
 });
 
 test('behind 256 senders that wait, the others wait too, and an input has a limit', async () => {

@@ -42,7 +42,7 @@ async function opened(): Promise<PortCluster> {
     `${starter} write=workflows:`,
     `${reader} write=workflows: read=*`,
   ];
-  const machines = { coins: mint, workflows: workflowMachine };
+  const machines = { mint, workflows: workflowMachine };
   const options = { machines, http: { listen: '127.0.0.1:0', tokens } };
   cluster ??= await portCluster({ a: options });
   return cluster;
@@ -99,7 +99,7 @@ test('failed messages are listed, retried and removed as the finding says (slow)
   const table = await run(/`kommander (.*?)`/.exec(advice)?.[1] ?? '');
   assert.match(table, /press +ada +mint ada +COMMAND_FAILED +"ada"\n.*bob/);
   const [ada, bob] = table.match(/^\w+-\S+/gm) ?? [];
-  const json: unknown = JSON.parse(await run('messages list coins --limit 1 --output json'));
+  const json: unknown = JSON.parse(await run('messages list mint --limit 1 --output json'));
   assert.partialDeepStrictEqual(json, { messages: [{ id: ada, input: 'ada' }] });
   assert.match(await run(`messages remove mint ${ada}`, writer), /PERMISSION_DENIED/);
   isBroken = false;

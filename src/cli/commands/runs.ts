@@ -30,11 +30,10 @@ export function addRunCommands(program: Command): void {
     name: 'runs',
     summary: 'look after the runs of workflows',
     examples: { 'See what has failed': 'kommander runs list --status failed' },
-  }).option('--service <NAME>', 'the name of workflowMachine in the option machines', 'workflows');
+  });
   const open = async (command: Command): Promise<Workflows> => {
     const { openWorkflows } = await import('../../workflows/index.ts');
-    const { service } = runs.opts<{ service: string }>();
-    return openWorkflows(await clientOf(targetOf(command)), { service });
+    return openWorkflows(await clientOf(targetOf(command)));
   };
   const forRun = (name: string, summary: string, more = ''): Command =>
     addCommand(runs, {

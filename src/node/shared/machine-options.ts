@@ -37,15 +37,35 @@ export function areMachines(machines: unknown): boolean {
         `has the same machine as "${names.get(machine)}" and "${name}", so a call could not tell them apart; define it once for each name`,
       );
     names.set(machine, name);
-    const own = (machine as { readonly definition?: { readonly name?: string } }).definition?.name;
-    if (own !== undefined && names.has(own))
+    const own = addressedName(machine) ?? name;
+    if (own !== name)
       throw invalidOption(
         'machines',
-        `has "${names.get(own)}" and "${name}", which both have the name "${own}", so a message could not tell them apart; give each its own`,
+        `has "${name}", whose definition has the name "${own}". Messages find a state by that name, so the two must be equal; if the cluster has the service already, keep the name that it has here`,
       );
-    names.set(own, name);
   }
   return true;
+}
+
+/** @throws INVALID_OPTION the cluster could not tell a change of the name */
+export function checkUnnamed(stateMachine: unknown): void {
+  const name = addressedName(stateMachine);
+  if (name !== undefined)
+    throw invalidOption(
+      'stateMachine',
+      `is a service with the name "${name}", which belongs in the option machines alone. If it has data, first deploy it without a name in both options`,
+    );
+}
+
+/**
+ * The name by which messages find a service. Being its key in `machines`, it is in the partition
+ * map, and `renamingRefusal` guards it. That of a built-in machine never changes.
+ */
+function addressedName(machine: unknown): string | undefined {
+  const { definition } = Object(machine) as {
+    readonly definition?: { readonly name?: string; readonly builtIn?: boolean };
+  };
+  return definition?.builtIn ? undefined : definition?.name;
 }
 
 /** A `Map` or a promise would look like an object without machines. */
@@ -137,6 +157,6 @@ export function renamingRefusal(
   if (added === undefined || lacked === undefined) return undefined;
   return invalidOption(
     'machines',
-    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${lacked}: ${added} }. To give "${lacked}" up, deploy without both, and call removeMachine`,
+    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${lacked}: ${added} }${addressedName(options.machines.get(added)) ? ', and in its definition' : ''}. To give "${lacked}" up, deploy without both, and call removeMachine`,
   );
 }

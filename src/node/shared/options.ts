@@ -31,6 +31,7 @@ import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
 import {
   areMachines,
+  checkUnnamed,
   areVersions,
   heldVersions,
   type MachineOptions,
@@ -222,6 +223,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     [...(members ?? [])].some(([id, at]) => id !== nodeId && at === undefined);
   if (discovery === undefined && bootstrapExpect === 0 && lacksAddresses)
     throw invalidOption('discovery', 'is missing, and neither members nor join has addresses');
+  checkUnnamed(checked.stateMachine);
   const logger = guardedObserver(checked.logger);
   const machines = new Map(
     Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1)),

@@ -24,7 +24,7 @@ export interface DeploymentCheck<From, To> {
   load(node: KommanderNode, machine: From | To, count: number): Promise<unknown>;
   /** Checks the state at the end, on a node that runs `to`. */
   after?(node: KommanderNode): unknown;
-  /** Further options of the cluster. The machine has the name `deployed`. */
+  /** Further options of the cluster. The machine has its `name` there, or else `deployed`. */
   readonly cluster?: TestClusterOptions;
 }
 
@@ -37,7 +37,6 @@ interface Run<From, To> {
   isSwitched: boolean;
 }
 
-const name = 'deployed';
 /** Calls of `load` on each node between two restarts. */
 const loadsPerStep = 3;
 /** The switch is looked for so often, after a pause of so many milliseconds of the nodes' time. */
@@ -99,10 +98,11 @@ async function deploy<From extends Defined, To extends Defined>(
 }
 
 function optionsFor(
-  { cluster }: Pick<DeploymentCheck<never, never>, 'cluster'>,
+  check: DeploymentCheck<Defined, Defined>,
   machine: Defined,
   held?: number,
 ): TestNodeOptions {
+  const [{ cluster }, name] = [check, nameOf(check)];
   return {
     machines: { ...cluster?.machines, [name]: machine },
     holdVersions: { ...cluster?.holdVersions, ...(held !== undefined && { [name]: held }) },
@@ -126,7 +126,7 @@ async function roll<From extends Defined, To extends Defined>(
 }
 
 /** Makes a change, puts load on all nodes, and checks the replicas. */
-async function step<From, To>(
+async function step<From extends Defined, To extends Defined>(
   run: Run<From, To>,
   where: string,
   change: () => Promise<void>,
@@ -138,7 +138,7 @@ async function step<From, To>(
     await allEnded(cluster.nodes.map((node) => load(run, node)));
     await cluster.settle();
     checkRunning(cluster);
-    await checkEqual(cluster.node());
+    await checkEqual(cluster.node(), nameOf(run.check));
   } catch (cause) {
     throw new Error(`the check has failed ${where}: ${messageOf(cause)}`, { cause });
   }
@@ -171,7 +171,7 @@ function checkRunning({ nodes }: TestCluster): void {
   }
 }
 
-async function checkEqual(node: KommanderNode): Promise<void> {
+async function checkEqual(node: KommanderNode, name: string): Promise<void> {
   for (const { partitionId, machine } of node.partitionMap().partitions) {
     if (machine !== name) continue;
     const { outcome, partitions } = await node.verify(partitionId);
@@ -185,9 +185,9 @@ async function checkEqual(node: KommanderNode): Promise<void> {
   }
 }
 
-async function awaitSwitch<From, To extends Defined>(run: Run<From, To>): Promise<void> {
+async function awaitSwitch(run: Run<Defined, Defined>): Promise<void> {
   const { cluster, check } = run;
-  const wanted = versionOf(check.to);
+  const [name, wanted] = [nameOf(check), versionOf(check.to)];
   for (let count = 0; count < switchLooks.countMax; count++) {
     const { machines = [] } = await cluster.node().upgradeStatus();
     const { versions = [], heldBackBy = [] } = machines.find((each) => each.machine === name) ?? {};
@@ -198,6 +198,11 @@ async function awaitSwitch<From, To extends Defined>(run: Run<From, To>): Promis
     await cluster.advance(switchLooks.pauseMs);
   }
   throw new Error(`the partitions have not switched to version ${wanted}`);
+}
+
+function nameOf({ from, to }: DeploymentCheck<Defined, Defined>): string {
+  const [old, next] = [from, to].map(({ definition }) => definition as { readonly name?: string });
+  return old?.name ?? next?.name ?? 'deployed';
 }
 
 function versionOf({ definition }: Defined): number {

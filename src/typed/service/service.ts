@@ -34,7 +34,7 @@ export interface ServiceDefinition<
   Result = never,
   Public extends string = string,
 > extends SharedDefinition<State, Command, Result, Earlier> {
-  /** Lets the service send and receive messages, which name it so. It must never change. */
+  /** Lets the service send and receive messages. It is also its key in the option `machines`. */
   readonly name?: string;
   /** The commands by name: each is made by `command`, or is a plain function. */
   readonly commands: Commands & ServiceCommands<NoInfer<State>, NoInfer<Events>>;

@@ -5,8 +5,8 @@ import { crc32 } from 'node:zlib';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
 import type { Problem } from '../values.ts';
 
-/** By which messages find the service, whatever its name in the option `machines`. */
-export const serviceName = '_workflows';
+/** For messages, for clients, and in the option `machines`. */
+export const serviceName = 'workflows';
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
