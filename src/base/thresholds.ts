@@ -29,6 +29,8 @@ export const thresholds = {
   consumerFullness: 0.25,
   /** For how long a message may wait. */
   messageDelayMs: 30_000,
+  /** Messages in a row, each sent by the one before, that look like a loop. */
+  messageHops: 10_000,
 } as const;
 
 /** Shares of a limit of memory. */

@@ -33,6 +33,8 @@ export interface Instance<State> {
   /** The node's option `machines`, and its `stateMachine` under the empty name. */
   machines?: Iterable<readonly [name: string, machine: unknown]>;
   readonly hasUnsent?: () => boolean;
+  /** The last message that came after `thresholds.messageHops` others, and its entry's time. */
+  longChain?: { readonly command: string; readonly hops: number; readonly timeMs: number };
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

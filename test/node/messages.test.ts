@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as v from 'valibot';
+import { thresholds } from '../../src/base/thresholds.ts';
 import { command, defineMachine, type KommanderNode, query } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { checkDeployment, testCluster } from '../../src/testing/index.ts';
@@ -282,6 +283,41 @@ test('behind 256 senders that wait, the others wait too, and an input has a limi
   // The second version has no `pin`.
   assert.equal((await node.service(second).notes('x')).length, 257);
   assert.equal((await node.failedMessages(second)).length, 1);
+});
+
+test('a long chain of messages and answers is a finding while it runs, and is not stopped', async (t) => {
+  const usual = { ...thresholds };
+  t.after(() => Object.assign(thresholds, usual));
+  Object.assign(thresholds, { messageHops: 20 });
+  const stubborn = defineMachine({
+    name: 'stubborn',
+    initial: () => ({ count: 0 }),
+    commands: {
+      ask(state, countMax: number, { send }) {
+        if (++state.count >= countMax) return;
+        send(stubborn.commands.deny, countMax, { onRefusal: stubborn.commands.ask });
+      },
+      deny: (_state, _countMax: number, { refuse }) => refuse('NO'),
+    },
+    queries: { count: (state) => state.count },
+  });
+  await using cluster = await testCluster({ nodes: 1, machines: { stubborn } });
+  const { ask, count } = cluster.node().service(stubborn);
+  await ask(10);
+  await cluster.settle();
+  assert.deepEqual(await causesAt(cluster.node()), []);
+  await ask(30);
+  await cluster.settle();
+  const { findings } = await cluster.node().explain();
+  assert.deepEqual(findings.find(({ cause }) => cause === 'messages-looping')?.evidence, [
+    'ask ran for a message that had 37 before it, each sent by the one before',
+  ]);
+  assert.equal(await count(), 30);
+  await cluster.advance(11_000);
+  assert.deepEqual(await causesAt(cluster.node()), []);
+  const node = await cluster.restart('a');
+  await cluster.settle();
+  assert.deepEqual(await causesAt(node), [], 'a replay of the log is no loop');
 });
 
 test('a command sends a job to a queue', async () => {

@@ -46,7 +46,7 @@ export interface Occasion {
   readonly timeMs: number;
   readonly caller?: string | undefined;
   /** Present if the command runs for a message. */
-  readonly message?: { readonly refusal: string | undefined };
+  readonly message?: { readonly refusal: string | undefined; readonly hops: number };
 }
 
 /**
@@ -121,7 +121,7 @@ export class Context implements CommandContext {
       given?: unknown,
       options?: Partial<Record<'onRefusal' | 'onReply' | 'tag', unknown>>,
     ) => {
-      const { version, caller } = this.#occasion;
+      const { version, caller, message: cause } = this.#occasion;
       // Earlier releases refuse a definition with a name, so none of their replicas gets here.
       if (version.definition.name === undefined)
         throw new TypeError('send: a service that sends messages needs the option name');
@@ -138,7 +138,7 @@ export class Context implements CommandContext {
         throw new RangeError(
           `send: a tag may have ${messageLimits.tagLengthMax} characters as JSON`,
         );
-      const message = { command, key, input, caller, onRefusal, tag };
+      const message = { command, key, input, caller, onRefusal, tag, hops: cause && cause.hops + 1 };
       this.#add({ kind: 'send', service, message }, input.length);
     };
   }

@@ -41,6 +41,7 @@ export const findingCauses = [
   'events-failed',
   'messages-waiting',
   'messages-failed',
+  'messages-looping',
   'timer-failed',
   'schedule-overdue',
   'schedule-failed',

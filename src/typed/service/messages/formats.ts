@@ -47,6 +47,8 @@ export interface Message {
   readonly refusal?: string | undefined;
   /** The position of the message that it answers, which the receiver of the answer still has. */
   readonly answers?: number | undefined;
+  /** How many messages have led to it, each by sending the next. Absent for 0. */
+  readonly hops?: number | undefined;
 }
 
 /** Why a version does not take a message. */
@@ -145,10 +147,11 @@ function isBatch(batch: Batch): boolean {
 function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
   const { position, timestamp, firstVersion, fromHash, hash, answers = 0, inputs } = message;
   const { command, key, from, onRefusal = '', input, refusal = '', tag = '', caller } = message;
+  const { hops = 0 } = message;
   const isInput = (given: string | Rejection): boolean =>
     typeof given === 'string' || (isKey(given?.code) && isKey(given.reason));
   return (
-    [position, timestamp, firstVersion, fromHash, hash, answers].every(isWhole) &&
+    [position, timestamp, firstVersion, fromHash, hash, answers, hops].every(isWhole) &&
     fromHash < allHashes.endHash &&
     range.fromHash <= hash &&
     hash < range.endHash &&

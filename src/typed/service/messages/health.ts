@@ -8,17 +8,22 @@ import { failedName, type Message } from './formats.ts';
 import { type Source, serviceNamed } from './outbox.ts';
 import { isFull } from './sending.ts';
 
+/** A chain of messages counts as ended after this time without one. */
+const chainPauseMs = 10_000;
+
 /** Adds to what the machine itself reports. Without messages it adds nothing. */
 export function withMessages(
   health: Health | undefined,
   source: Source,
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
 ): Health | undefined {
-  const { store, versions } = source;
+  const { store, versions, instance } = source;
   if (store.header.messages === undefined) return health;
   const { messageCount, failedCounts } = store.journal.tally;
   const failedCount = failedCounts.get(failedName) ?? 0;
-  if (messageCount + failedCount === 0) return health;
+  const { longChain } = instance;
+  const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
+  if (messageCount + failedCount === 0 && !isLooping) return health;
   const { name } = versions.newest.definition;
   const [oldest] = store.journal.after(0, 'message');
   const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
@@ -46,6 +51,17 @@ export function withMessages(
       summary: `${name} has messages that have failed without an answer`,
       evidence: [`${failedCount} kept`],
       nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them.`,
+    });
+  if (isLooping)
+    findings.push({
+      cause: 'messages-looping',
+      severity: 'warning',
+      summary: `${name} gets messages that may be going round without end`,
+      evidence: [
+        `${longChain.command} ran for a message that had ${longChain.hops} before it, each sent by the one before`,
+      ],
+      nextStep:
+        'If the chain is not meant to be so long, deploy a version of the command that ends it. To repeat something for ever, use a timer.',
     });
   const gauges: Health['gauges'] = [
     ...(health?.gauges ?? []),

@@ -3,7 +3,9 @@
 // the same hash. One that fails is answered or kept, in the same entry.
 
 import { type Spans, update } from '../../../base/hash-spans.ts';
+import { thresholds } from '../../../base/thresholds.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
 import { keptCause } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { NotDataError } from '../../data/rows.ts';
@@ -131,8 +133,10 @@ const skipped: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: unde
 
 /** Runs a message, unless the version does not take it. */
 function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
-  const { store, version, entry } = arrival;
-  const { command, caller, refusal } = message;
+  const { store, version, entry, instance } = arrival;
+  const { command, caller, refusal, hops = 0 } = message;
+  if (hops >= thresholds.messageHops)
+    instance.longChain = { command, hops, timeMs: timestampWallMs(entry.timestamp) };
   const input: string | Rejection =
     message.inputs?.[version.number - message.firstVersion] ?? message.input;
   if (typeof input !== 'string')
@@ -143,7 +147,7 @@ function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | u
   const key = operation.options?.key === undefined && refusal === undefined ? '' : message.key;
   const { timeMs } = store.header;
   const outcome = arrival.run(
-    { version, entry, ordinal, key, timeMs, caller, message: { refusal } },
+    { version, entry, ordinal, key, timeMs, caller, message: { refusal, hops } },
     { key, id: `${message.position} ${message.from}`, dueMs: timeMs, command, input },
   );
   if (!(outcome instanceof Failure) || outcome.error.details.bug === 'result')
@@ -169,9 +173,10 @@ function replyOf(result: unknown): Fault {
 function answer(
   arrival: Arrival,
   { service }: Batch,
-  { key, from, position, input, tag, caller, onRefusal }: Relayed & { readonly onRefusal: string },
+  relayed: Relayed & { readonly onRefusal: string },
   { code, details }: Fault,
 ): void {
+  const { key, from, position, input, tag, caller, onRefusal, hops = 0 } = relayed;
   const refusal = encodeValue(details === undefined ? [code] : [code, details]);
   const message = {
     command: onRefusal,
@@ -180,6 +185,7 @@ function answer(
     caller,
     refusal,
     answers: position,
+    hops: hops + 1,
   };
   addMessage(arrival, key, { service, message });
 }
