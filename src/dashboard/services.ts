@@ -27,7 +27,7 @@ export function servicesView(cluster: ClusterOverview): TemplateResult | typeof 
   return html`<section>
     <header><h2>Services</h2></header>
     ${services.map((service) => card(service, calls.get(service.machine) ?? []))}
-    <small>Counts are those since the start of each node, rates and times those of the last minute.</small>
+    <small>Counts are those since the start of each node, rates and times those of the last minute. Commands that run for timers and messages are not counted; messages that wait or have failed are findings.</small>
   </section>`;
 }
 

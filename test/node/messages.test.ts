@@ -320,6 +320,21 @@ test('a long chain of messages and answers is a finding while it runs, and is no
   assert.deepEqual(await causesAt(node), [], 'a replay of the log is no loop');
 });
 
+test('findings name services as the option machines does, and count once for all partitions', async () => {
+  await using cluster = await testCluster({ nodes: 1, partitions: 2, machines: { author, board: first } });
+  const { write } = cluster.node().service(author);
+  const note = { to: 'x' };
+  await write({ from: 'a', note, how: 'job' });
+  for (const to of 'ABCDEFGH') await write({ from: 'a', note: { to } });
+  await cluster.advance(31_000);
+  const { findings } = await cluster.node().explain();
+  const [waiting, failed, ...others] = findings.filter(({ cause }) => cause.startsWith('messages'));
+  assert.match(waiting?.evidence[0] ?? '', /the oldest, push of recipeMachine, has waited/);
+  assert.match(waiting?.nextStep ?? '', /^Add recipeMachine to the option machines/);
+  assert.deepEqual([failed?.partitionCount, others], [2, []]);
+  assert.match(failed?.evidence.join() ?? '', /^partition \d: \d kept,partition \d: \d kept$/);
+});
+
 test('a command sends a job to a queue', async () => {
   await using cluster = await testCluster({
     nodes: 1,

@@ -5,6 +5,7 @@ import { after, test } from 'node:test';
 import { type Client, createClient, createToken } from '../../src/client/with-recipes.ts';
 import { command, defineMachine, query } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { recipeMachine } from '../../src/recipes/index.ts';
 import { eventually } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
@@ -42,7 +43,7 @@ async function opened(): Promise<PortCluster> {
     `${starter} write=workflows:`,
     `${reader} write=workflows: read=*`,
   ];
-  const machines = { mint, workflows: workflowMachine };
+  const machines = { mint, workflows: workflowMachine, jobs: recipeMachine };
   const options = { machines, http: { listen: '127.0.0.1:0', tokens } };
   cluster ??= await portCluster({ a: options });
   return cluster;
@@ -108,5 +109,6 @@ test('failed messages are listed, retried and removed as the finding says (slow)
   assert.match(await run(`messages retry mint ${bob}`), /no such failed message/);
   await eventually('it has run', async () => (await coins.count('ada')) === 1);
   assert.equal(await coins.count('bob'), undefined);
-  assert.equal(await run('messages list mint'), 'no failed messages\n');
+  for (const service of ['mint', 'jobs'])
+    assert.equal(await run(`messages list ${service}`), 'no failed messages\n');
 });

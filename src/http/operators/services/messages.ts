@@ -34,10 +34,9 @@ export function settlingBy(
   };
 }
 
-/** Findings know a service by its `name`, which need not be that in the option `machines`. */
+/** Messages may also fail in the recipes, which `serviceFor` leaves out. */
 function receiverNamed(served: Served, name = ''): Parameters<Served['node']['failedMessages']>[0] {
-  const named = Object.values(served.namedMachines).find(
-    (machine) => (machine as { readonly definition?: AnyDefinition }).definition?.name === name,
-  );
-  return (named ?? serviceFor(served, name).machine) as never;
+  const machine: unknown = served.namedMachines[name];
+  const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
+  return (definition?.builtIn ? machine : serviceFor(served, name).machine) as never;
 }

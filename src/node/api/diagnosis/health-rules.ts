@@ -1,6 +1,7 @@
 // The findings that machines report of themselves (`typed/health.ts`), and their format.
 
 import { type Codec, choice, list, record, text } from '../../../base/codec.ts';
+import { few } from '../../../base/wording.ts';
 import { type Health, healthLimits, type MachineFinding } from '../../../typed/health.ts';
 import { type Finding, findingCauses } from '../../shared/index.ts';
 import type { ServiceReport } from './facts.ts';
@@ -22,9 +23,26 @@ export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   ),
 });
 
-export function healthFindings({ partitionId, health }: ServiceReport): Finding[] {
-  return (health?.findings ?? []).map((finding) => {
-    const cause = findingCauses.find((each) => each === finding.cause) ?? 'service-unhealthy';
-    return { ...finding, cause, ...about([partitionId]) };
+/** What several partitions of a machine say alike is one finding, with the evidence of a few. */
+export function healthFindings(reports: readonly ServiceReport[]): Finding[] {
+  const all = reports
+    .toSorted((one, other) => one.partitionId - other.partitionId)
+    .flatMap(({ machine, partitionId, health }) =>
+      (health?.findings ?? []).map((finding) => ({ machine, partitionId, finding })),
+    );
+  const groups = Map.groupBy(all, ({ machine, finding }) =>
+    JSON.stringify([machine, { ...finding, evidence: [] }]),
+  );
+  return [...groups.values()].flatMap((parts) => {
+    const ids = [...new Set(parts.map(({ partitionId }) => partitionId))];
+    const lines = parts.flatMap(({ partitionId, finding }) =>
+      finding.evidence.map((line) => `partition ${partitionId}: ${line}`),
+    );
+    return (ids.length > 1 ? parts.slice(0, 1) : parts).map(({ finding }) => ({
+      ...finding,
+      cause: findingCauses.find((each) => each === finding.cause) ?? 'service-unhealthy',
+      ...(ids.length > 1 && { evidence: few(lines) }),
+      ...about(ids),
+    }));
   });
 }

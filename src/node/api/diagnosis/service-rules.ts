@@ -56,7 +56,7 @@ export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Find
       ...failedFindings(consumer),
     ]),
     ...timerFindings(sorted, wallMs),
-    ...latestReports(sorted).flatMap(healthFindings),
+    ...healthFindings(latestReports(sorted)),
   ];
 }
 

@@ -2,6 +2,7 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
+import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
 import type { Version } from '../versions.ts';
 import { failedName, type Message } from './formats.ts';
@@ -17,31 +18,32 @@ export function withMessages(
   source: Source,
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
 ): Health | undefined {
-  const { store, versions, instance } = source;
+  const { store, instance } = source;
   if (store.header.messages === undefined) return health;
   const { messageCount, failedCounts } = store.journal.tally;
   const failedCount = failedCounts.get(failedName) ?? 0;
   const { longChain } = instance;
   const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
   if (messageCount + failedCount === 0 && !isLooping) return health;
-  const { name } = versions.newest.definition;
+  const name = shownName(source, '');
   const [oldest] = store.journal.after(0, 'message');
   const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
   const findings: MachineFinding[] = [...(health?.findings ?? [])];
   const isBlocking = isFull(store, version);
   if (oldest !== undefined && (isBlocking || delayMs >= thresholds.messageDelayMs)) {
     const { command } = JSON.parse(oldest.data) as Message;
+    const receiver = shownName(source, oldest.name);
     const isKnown = serviceNamed(source, oldest.name) !== undefined;
     findings.push({
       cause: 'messages-waiting',
       severity: isBlocking ? 'critical' : 'warning',
       summary: `messages of ${name} do not arrive${isBlocking ? ', so the commands that send them are refused' : ''}`,
       evidence: [
-        `${messageCount} unsent; the oldest, ${command} of ${oldest.name || name}, has waited for ${durationText(delayMs)}`,
+        `${messageCount} unsent; the oldest, ${command} of ${receiver}, has waited for ${durationText(delayMs)}`,
       ],
       nextStep: isKnown
         ? "See the findings of the receiver, and the event messages-delayed in the log of this partition's leader. Nothing is lost."
-        : `Add the service with the name ${oldest.name} to the option machines of every node that has ${name}. Nothing is lost.`,
+        : `Add ${receiver} to the option machines of every node that has ${name}. Nothing is lost.`,
     });
   }
   if (failedCount > 0)
@@ -70,4 +72,17 @@ export function withMessages(
     ['message.delay', delayMs / 1_000],
   ];
   return { findings, gauges };
+}
+
+/**
+ * The key of a service in the option `machines`, which only for the recipes is not its name.
+ * @param name empty for the service itself
+ */
+function shownName({ instance, versions }: Source, name: string): string {
+  const wanted = name || versions.newest.definition.name;
+  for (const [key, machine] of instance.machines ?? []) {
+    const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
+    if (key !== '' && (name ? definition?.name === name : machine === instance.machine)) return key;
+  }
+  return wanted === '_recipes' ? 'recipeMachine' : (wanted ?? 'stateMachine');
 }
