@@ -8,9 +8,10 @@ import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import * as v from 'valibot';
 import { type CommandContext, command, defineMachine, saveBackup } from '../../src/index.ts';
+import { listBackup } from '../../src/offline/backup/checking.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { checkDeployment, testCluster } from '../../src/testing/index.ts';
-import { memoryStore } from '../support/memory-store.ts';
+import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
 
 type Sold = Map<string, number>;
 const Booking = v.object({ show: v.string(), seats: v.number() });
@@ -190,18 +191,29 @@ test('commands from before the deployed version are not compared, and the list h
   await assert.rejects(checkDeployment({ from: deployed, to, backup: withKey }), /not encrypted/);
 });
 
+const tally = (step: number) =>
+  defineMachine({
+    ...base,
+    commands: {
+      add: command(forBooking, (sold: Sold, { show }) =>
+        sold.set(show, (sold.get(show) ?? 0) + step).get(show),
+      ),
+    },
+  });
+const [from, to] = [tally(1), tally(2)];
+
+/** The results of both definitions, for each command. */
+async function resultsIn(store: MemoryStore, period: object = {}): Promise<string> {
+  const backup = { from: store, ...period };
+  const { commandCount, differences } = await checkDeployment({ from, to, backup });
+  assert.equal(commandCount, differences.length);
+  return differences
+    .map((each) => [each.from?.result, each.to?.result].map(String).join(' '))
+    .join();
+}
+
 test('the replay begins before the last snapshots, and goes on through a split (slow)', async () => {
   const store = memoryStore();
-  const tally = (step: number) =>
-    defineMachine({
-      ...base,
-      commands: {
-        add: command(forBooking, (sold: Sold, { show }) =>
-          sold.set(show, (sold.get(show) ?? 0) + step).get(show),
-        ),
-      },
-    });
-  const [from, to] = [tally(1), tally(2)];
   // A snapshot is renewed after a quarter of `keep`.
   const backup = { to: store, keep: '80s' };
   await using cluster = await testCluster({ nodes: 1, machines: { from }, backup });
@@ -215,18 +227,69 @@ test('the replay begins before the last snapshots, and goes on through a split (
     await cluster.advance(1_500);
     times.push(new Date(node.status().backup?.newestCutMs ?? 0));
   }
-  const check = (period: object) =>
-    checkDeployment({ from, to, backup: { from: store, ...period } });
-  const resultsOf = async (period: object) => {
-    const { commandCount, differences } = await check(period);
-    assert.equal(commandCount, differences.length);
-    return differences
-      .map((each) => [each.from?.result, each.to?.result].map(String).join(' '))
-      .join();
-  };
+  const check = (period: object) => resultsIn(store, period);
   // After the split, both begin again with the real state.
-  assert.equal(await resultsOf({}), '1 2,2 4,3 6,4 8,5 6,6 8');
-  assert.equal(await resultsOf({ since: times[1], at: times[3] }), '3 4,4 6');
+  assert.equal(await check({}), '1 2,2 4,3 6,4 8,5 6,6 8');
+  assert.equal(await check({ since: times[1], at: times[3] }), '3 4,4 6');
   await assert.rejects(check({ since: times[3], at: times[1] }), /since is after the cut/);
   await assert.rejects(check({ since: 'soon' }), /option since is "soon"/);
+});
+
+test('the replay goes on through a merge, with the keys of both partitions (slow)', async () => {
+  const store = memoryStore();
+  const options = { nodes: 1, partitions: 2, machines: { from }, backup: { to: store } };
+  await using cluster = await testCluster(options);
+  const node = cluster.node();
+  await cluster.advance(2_000);
+  const ids = 'abcdefgh'.split('').map((show) => [node.partitionOf(show, from), show] as const);
+  const shows = [...new Map(ids).values()];
+  assert.equal(shows.length, 2);
+  const addToBoth = async (): Promise<Date> => {
+    for (const show of shows) await node.service(from).add({ show, seats: 1 });
+    await cluster.advance(1_500);
+    return new Date(node.status().backup?.newestCutMs ?? 0);
+  };
+  const before = await addToBoth();
+  await node.mergePartitions(from);
+  // No cut comes between the merge and these commands.
+  const after = await addToBoth();
+  await addToBoth();
+  assert.equal(await resultsIn(store), '1 2,1 2,2 3,2 3,3 5,3 5');
+  assert.equal(await resultsIn(store, { at: before }), '1 2,1 2');
+  assert.equal(await resultsIn(store, { since: after }), '3 4,3 4');
+  const migrate = (sold: Sold) => (sold.size === 2 ? assert.fail('both') : sold);
+  const broken = defineMachine({ ...base, version: 2, previous: from, commands: from.commands, migrate });
+  await assert.rejects(checkDeployment({ from, to: broken, backup: { from: store } }), /both/);
+});
+
+test('the replay goes on after a gap, and may begin but not end in one (slow)', async () => {
+  let isAway = false;
+  const store = memoryStore(() => assert.ok(!isAway, 'connection refused'));
+  const backup = { to: store, heldBytesMax: 1_024 };
+  await using cluster = await testCluster({ nodes: 1, machines: { from }, trailingEntries: 0, backup });
+  const node = cluster.node();
+  // One command is more than the node holds for the backup.
+  const show = 'x'.repeat(1_000);
+  const add = async (): Promise<Date> => {
+    await node.service(from).add({ show, seats: 1 });
+    await cluster.advance(2_500);
+    await node.checkpoint(node.partitionOf(show, from));
+    await cluster.advance(6_000);
+    return new Date(cluster.timeMs);
+  };
+  await cluster.advance(2_000);
+  await add();
+  isAway = true;
+  await add();
+  const inGap = await add();
+  await add();
+  isAway = false;
+  await cluster.advance(10_000);
+  await add();
+  await add();
+  assert.equal((await listBackup({ from: store })).periods.length, 2);
+  // The shipper had read the second command when it met the outage.
+  assert.equal(await resultsIn(store), '1 2,2 4,5 6,6 8');
+  assert.equal(await resultsIn(store, { since: inGap }), '5 6,6 8');
+  await assert.rejects(resultsIn(store, { at: inGap }), /within a gap/);
 });
