@@ -79,10 +79,18 @@ export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
 }
 
 function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
+  const { rangeVersion } = must(cut.map.entries.get(partitionId), 'it is in the cut');
+  // The snapshot of the split or merge itself serves this cut too. A new one would serve only the
+  // cuts after it, and could not begin before that one is written.
+  const isMoved =
+    chain.map !== undefined &&
+    chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
+    !chain.broken.has(partitionId);
+  const cutIndex = isMoved ? 0 : (cut.indexes.get(partitionId) ?? 0);
   return uploadOf(chain.uploads, {
     partitionId,
-    rangeVersion: must(cut.map.entries.get(partitionId), 'it is in the cut').rangeVersion,
-    index: Math.max(cut.indexes.get(partitionId) ?? 0, shippedIndex(chain, partitionId)),
+    rangeVersion,
+    index: Math.max(cutIndex, shippedIndex(chain, partitionId)),
     machineVersion: cut.machineVersions.get(partitionId) ?? 0,
     mapVersion: cut.map.version,
     sequence: nextSequence(chain),

@@ -11,7 +11,7 @@ import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { membersOf, opened, textsOf, write } from '../support/backups.ts';
-import { type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
+import { type CounterCluster, type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
 import { withoutSkips } from '../support/earlier-version.ts';
 import { type Hazard, type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import {
@@ -129,6 +129,69 @@ test('a backup follows a lost leader, a split, a merge and an outage of its stor
   assert.deepEqual([periods.length, problems], [1, []]);
   for (const nodeId of cluster.nodeIds) assert.equal(backupOf(cluster, nodeId)?.failure, undefined);
   await cluster.check();
+});
+
+test('large partitions leave a gap only while writes pause, or if the shipper is lost in their upload (slow)', async () => {
+  let slow: 'upload' | 'snapshot' | 'range' | undefined;
+  const delay = (what: string): Promise<void> | undefined =>
+    slow === what ? new Promise((resolve) => cluster.time.setTimer(8_000, resolve)) : undefined;
+  async function* slowly(what: string, bytes: unknown): AsyncGenerator<Uint8Array> {
+    yield (bytes as Uint8Array).subarray(0, 1);
+    await delay(what);
+    yield (bytes as Uint8Array).subarray(1);
+  }
+  const store = memoryStore((call, moment, name) =>
+    call === 'putIfAbsent' && moment === 'before' && /-p\d/.test(name) ? delay('upload') : undefined,
+  );
+  await using cluster: CounterCluster = await counterCluster(
+    { partitions: 2, settings: settingsFor(store) },
+    (machine, _, partitionId) => ({
+      ...machine,
+      concurrentSnapshots: true,
+      snapshot: () => slowly(partitionId === 1 ? 'snapshot' : 'none', machine.snapshot?.()),
+      snapshotRange: (range) => slowly('range', machine.snapshotRange?.(range)),
+    }),
+  );
+  await cluster.makeLeader('c', 0);
+  await cluster.run(2_000);
+  const node = cluster.node('a');
+  const patient = { timeoutMs: 60_000 };
+  let periodCount = 1;
+  /** The seconds of the gap that a change leaves, while all keys are written. */
+  const gapOf = async (what: typeof slow, change: () => Promise<unknown>): Promise<number> => {
+    slow = what;
+    let isChanged = false;
+    const changing = change().finally(() => (isChanged = true));
+    const writes: Promise<unknown>[] = [];
+    for (let restCount = 70; restCount > 0; restCount -= Number(isChanged)) {
+      // One key of each range.
+      for (const key of new Map(keys.map((key) => [node.partitionOf(key), key])).values())
+        writes.push(node.route(key).replicate('count', text(key), { ...patient, retry: true }));
+      await cluster.run(300);
+    }
+    await cluster.drive(Promise.all([changing, ...writes]));
+    const { periods } = await listBackup({ from: store });
+    const [before, after] = periods.slice(periodCount - 1);
+    periodCount = periods.length;
+    return before && after ? Math.round((after.fromMs - before.untilMs) / 1_000) : 0;
+  };
+  assert.equal(await gapOf('upload', () => node.splitPartition(1, patient)), 0);
+  // Only the target's snapshot is slow: writes would wait for that of the source.
+  assert.equal(await gapOf('snapshot', () => node.mergePartitions(1, 3, patient)), 0);
+  // The next cut comes up to a second after the pause.
+  const pauseGap = await gapOf('range', () => node.splitPartition(1, patient));
+  assert.ok(pauseGap >= 8 && pauseGap <= 9, String(pauseGap));
+  const lostGap = await gapOf('upload', async () => {
+    await node.splitPartition(2, patient);
+    await new Promise<void>((resolve) => cluster.time.setTimer(6_000, resolve));
+    await node.transferLeadership(0, 'b');
+  });
+  assert.ok(lostGap >= 6 && lostGap <= 7, String(lostGap));
+  assert.deepEqual((await checkBackup({ from: store })).problems, []);
+  const counts = keys.map((key) => cluster.machine('a', node.partitionOf(key)).counts.get(key) ?? 0);
+  slow = undefined;
+  await cluster.run(1_500);
+  assert.deepEqual(await countsAt(store, dateOf(cluster)), counts);
 });
 
 test('a shipper that still takes itself for the leader of a partition is not believed (slow)', async () => {

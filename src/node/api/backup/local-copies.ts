@@ -141,10 +141,7 @@ async function holdState(
     await backOff(api.peers, limits, attempt);
   checkHas(api, partition, wanted);
   const { index, term, data } = await waited<Snapshot>(limits, (wait) =>
-    submitSnapshotWait(api.replicas, partition, {
-      wait,
-      index: partition.applying.lastApplied,
-    }),
+    submitSnapshotWait(api.replicas, partition, { wait, index: earliestIndex(partition, wanted) }),
   );
   const { stored, clock, machineIndex, parts, range = firstRangeState } = decodeDescriptor(data);
   const snapshot = must(stored, 'the snapshot of a state machine is stored');
@@ -161,6 +158,14 @@ async function holdState(
     pieces: (start) => statePieces(api, partition, snapshot, start),
     free,
   };
+}
+
+/** A snapshot from here on has the present range and version, and the log has all after it. */
+function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
+  const { applying, ranging, versioning, raft } = partition;
+  if (holdsLog === true) return applying.lastApplied;
+  const changedIndex = Math.max(ranging.sinceIndex, versioning?.switchIndex ?? 0);
+  return Math.max(index, changedIndex, raft.log.compactedIndex);
 }
 
 async function* statePieces(
