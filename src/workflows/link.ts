@@ -55,7 +55,8 @@ export class Link {
     } else {
       this.service = source.service<Machine>(serviceName) as ServiceHandle<Machine>;
       this.clock = systemClock;
-      this.#subscribe = (signal) => source.subscribe<Machine, 'backlogs'>(serviceName, { from, signal });
+      this.#subscribe = (signal) =>
+        source.subscribe<Machine, 'backlogs'>(serviceName, { from, signal });
     }
   }
 

@@ -258,7 +258,13 @@ test('the replay goes on through a merge, with the keys of both partitions (slow
   assert.equal(await resultsIn(store, { at: before }), '1 2,1 2');
   assert.equal(await resultsIn(store, { since: after }), '3 4,3 4');
   const migrate = (sold: Sold) => (sold.size === 2 ? assert.fail('both') : sold);
-  const broken = defineMachine({ ...base, version: 2, previous: from, commands: from.commands, migrate });
+  const broken = defineMachine({
+    ...base,
+    version: 2,
+    previous: from,
+    commands: from.commands,
+    migrate,
+  });
   await assert.rejects(checkDeployment({ from, to: broken, backup: { from: store } }), /both/);
 });
 
@@ -266,7 +272,12 @@ test('the replay goes on after a gap, and may begin but not end in one (slow)', 
   let isAway = false;
   const store = memoryStore(() => assert.ok(!isAway, 'connection refused'));
   const backup = { to: store, heldBytesMax: 1_024 };
-  await using cluster = await testCluster({ nodes: 1, machines: { from }, trailingEntries: 0, backup });
+  await using cluster = await testCluster({
+    nodes: 1,
+    machines: { from },
+    trailingEntries: 0,
+    backup,
+  });
   const node = cluster.node();
   // One command is more than the node holds for the backup.
   const show = 'x'.repeat(1_000);

@@ -11,7 +11,13 @@ import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { membersOf, opened, textsOf, write } from '../support/backups.ts';
-import { type CounterCluster, type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
+import {
+  type CounterCluster,
+  type Counters,
+  counterCluster,
+  counters,
+  keys,
+} from '../support/counter-cluster.ts';
 import { withoutSkips } from '../support/earlier-version.ts';
 import { type Hazard, type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import {
@@ -141,7 +147,9 @@ test('large partitions leave a gap only while writes pause, or if the shipper is
     yield (bytes as Uint8Array).subarray(1);
   }
   const store = memoryStore((call, moment, name) =>
-    call === 'putIfAbsent' && moment === 'before' && /-p\d/.test(name) ? delay('upload') : undefined,
+    call === 'putIfAbsent' && moment === 'before' && /-p\d/.test(name)
+      ? delay('upload')
+      : undefined,
   );
   await using cluster: CounterCluster = await counterCluster(
     { partitions: 2, settings: settingsFor(store) },
@@ -188,7 +196,9 @@ test('large partitions leave a gap only while writes pause, or if the shipper is
   });
   assert.ok(lostGap >= 6 && lostGap <= 7, String(lostGap));
   assert.deepEqual((await checkBackup({ from: store })).problems, []);
-  const counts = keys.map((key) => cluster.machine('a', node.partitionOf(key)).counts.get(key) ?? 0);
+  const counts = keys.map(
+    (key) => cluster.machine('a', node.partitionOf(key)).counts.get(key) ?? 0,
+  );
   slow = undefined;
   await cluster.run(1_500);
   assert.deepEqual(await countsAt(store, dateOf(cluster)), counts);

@@ -297,7 +297,7 @@ test('a long chain of messages and answers is a finding while it runs, and is no
         if (++state.count >= countMax) return;
         send(stubborn.commands.deny, countMax, { onRefusal: stubborn.commands.ask });
       },
-      deny: (_state, _countMax: number, { refuse }) => refuse('NO'),
+      deny: (_state, _countMax: number, context) => context.refuse('NO'),
     },
     queries: { count: (state) => state.count },
   });
@@ -321,7 +321,11 @@ test('a long chain of messages and answers is a finding while it runs, and is no
 });
 
 test('findings name services as the option machines does, and count once for all partitions', async () => {
-  await using cluster = await testCluster({ nodes: 1, partitions: 2, machines: { author, board: first } });
+  await using cluster = await testCluster({
+    nodes: 1,
+    partitions: 2,
+    machines: { author, board: first },
+  });
   const { write } = cluster.node().service(author);
   const note = { to: 'x' };
   await write({ from: 'a', note, how: 'job' });

@@ -31,8 +31,8 @@ import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
 import {
   areMachines,
-  checkUnnamed,
   areVersions,
+  checkUnnamed,
   heldVersions,
   type MachineOptions,
   machinesMax,

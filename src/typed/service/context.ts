@@ -138,7 +138,15 @@ export class Context implements CommandContext {
         throw new RangeError(
           `send: a tag may have ${messageLimits.tagLengthMax} characters as JSON`,
         );
-      const message = { command, key, input, caller, onRefusal, tag, hops: cause && cause.hops + 1 };
+      const message = {
+        command,
+        key,
+        input,
+        caller,
+        onRefusal,
+        tag,
+        hops: cause && cause.hops + 1,
+      };
       this.#add({ kind: 'send', service, message }, input.length);
     };
   }
