@@ -1,11 +1,12 @@
-// No declaration that users can reach has the type `any`. It reads the built package: `npm test`
-// builds first.
+// What the declarations give the compiler of a user: no `any`, errors at the right place, and types
+// that it can name. It reads the built package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test } from 'node:test';
 import { parseSync, Visitor } from 'oxc-parser';
-import { read } from './support/pages.ts';
+import { complaintsOfCompiler, inDirectory, read } from './support/pages.ts';
 
 function anyCount(source: string): number {
   let count = 0;
@@ -35,6 +36,37 @@ test('the types of the main entry need no other package, not even those of Node.
     [...declarationsOf(['./dist/index.js'])].filter((file) => foreign.test(read(file))),
     [],
   );
+});
+
+/** For a program that is compiled with `declaration`, as after `tsc --init`. */
+async function complaintsAbout(program: string): Promise<string> {
+  let complaints = '';
+  await inDirectory(async (directory) => {
+    await writeFile(path.join(directory, 'main.ts'), program);
+    const flags = '--ignoreConfig --strict --module nodenext --skipLibCheck --declaration --noEmit';
+    complaints = complaintsOfCompiler(directory, [...flags.split(' '), 'main.ts']);
+  });
+  return complaints;
+}
+
+test('the compiler points at the field of a definition that is wrong (slow)', async () => {
+  const complaints = await complaintsAbout(`import { defineMachine } from 'kommander';
+    const initial = () => ({ total: 0 });
+    defineMachine({ initial, commands: { add: (state) => state.total },
+      keyd: true });
+    defineMachine({ initial, apply: (state) => state.total,
+      verson: 1 });
+    defineMachine({ initial, commands: { add: (state) => state.total },
+      queries: { size: (state: string[]) => state.length } });`);
+  assert.deepEqual(complaints.match(/(?<=^main\.ts\()\d+/gm), ['4', '6', '8'], complaints);
+  assert.match(complaints, /'keyd'.*'keyed'.*'verson'.*'version'/s);
+});
+
+test('a module can export the ready-made services among its own (slow)', async () => {
+  const complaints = await complaintsAbout(`import { recipeMachine } from 'kommander/recipes';
+    import { workflowMachine } from 'kommander/workflows';
+    export const machines = { recipes: recipeMachine, workflows: workflowMachine };`);
+  assert.equal(complaints, '');
 });
 
 /** The declaration files of these modules, and all that they import. */

@@ -5,6 +5,7 @@
 
 import { isNodeId, nodeIdRule } from './endpoint.ts';
 import { invalidOption, type KommanderError } from './errors.ts';
+import { misspeltName } from './misspelling.ts';
 import { shownJson } from './shown-json.ts';
 
 /** A whole number between inclusive limits. */
@@ -165,8 +166,10 @@ function rowOf(
 ): OptionRow {
   const row = Object.hasOwn(table, name) ? table[name] : undefined;
   if (row !== undefined) return row;
-  const names = Object.keys(table).sort().join(', ');
-  throw refusal(name, scope, `is not known; the options are ${names}`);
+  const names = Object.keys(table).sort();
+  const meant = misspeltName(name, names);
+  const hint = meant === undefined ? '' : `. Did you mean ${meant}?`;
+  throw refusal(name, scope, `is not known; the options are ${names.join(', ')}${hint}`);
 }
 
 function checkValue(name: string, row: OptionRow, value: unknown, scope: OptionScope): void {

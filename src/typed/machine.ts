@@ -81,6 +81,24 @@ export function defineMachine<
 export function defineMachine<State extends object, Command, Result, Queries, Earlier = never>(
   definition: MachineDefinition<State, Command, Result, Queries, Earlier>,
 ): Machine<State, Command, Result, Queries>;
+/**
+ * Defines a service. This form is for the compiler, which explains a mistake by the last form
+ * alone: it knows the fields of both others, so the error is at the field that is wrong.
+ */
+export function defineMachine<
+  State extends object,
+  Commands,
+  Queries,
+  Events,
+  Earlier = never,
+  Command = CallOf<Commands>,
+  Result = ResultOf<Commands[keyof Commands]>,
+  Public extends string = never,
+>(
+  definition:
+    | ServiceDefinition<State, Commands, Queries, Events, Earlier, Command, Result, Public>
+    | MachineDefinition<State, Command, Result, Queries, Earlier>,
+): Machine<State, Command, Result, Queries>;
 export function defineMachine(definition: object): object {
   checkDefinition(definition);
   const { queries, events } = definition;
