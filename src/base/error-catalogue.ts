@@ -310,7 +310,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   MACHINE_VERSION: entry(
     true,
     false,
-    "The partition's version of the service does not take this call. Try again when the deployment has reached all nodes; see `kommander upgrade status`.",
+    "The partition's version of the service does not take this call. If the switch is blocked, `details.reason` says by what, such as `olderCode` or `down`. Try again when the deployment has reached all nodes; see `kommander upgrade status`.",
   ),
   CURSOR_GONE: entry(
     false,

@@ -234,7 +234,7 @@ export const errorDetailNames = {
   TOO_MANY_CONSUMERS: ['consumerCountMax'],
   COMMAND_SKIPPED: ['partitionId', 'index'],
   COMMAND_REFUSED: ['refusal'],
-  MACHINE_VERSION: ['partitionId', 'version', 'command'],
+  MACHINE_VERSION: ['partitionId', 'version', 'command', 'reason?'],
   LEASE_LOST: ['reason'],
   WORKFLOW_FAILED: ['workflow', 'runId', 'runStatus'],
   WAIT_TIMEOUT: ['timeoutMs'],

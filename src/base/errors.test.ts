@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorDetailNames } from './error-details.ts';
-import { errorCatalogue, FreeKommanderError, isKommanderError, KommanderError } from './errors.ts';
+import { errorCatalogue, FreeKommanderError, isBlockedSwitch, isKommanderError, KommanderError } from './errors.ts';
 
 test('every code has details of its own, and asking for the code makes them known', () => {
   assert.deepEqual(Object.keys(errorDetailNames).sort(), Object.keys(errorCatalogue).sort());
@@ -33,4 +33,15 @@ test('the errors of a user have whatever details their maker gives them', () => 
   assert.ok(isKommanderError(error, 'WAL_FAILED'));
   assert.equal(error.details.shard, 3);
   assert.ok(error instanceof KommanderError);
+});
+
+test('a blocked switch is known by its reason, or by the message of release 0.3.0', () => {
+  const call = { command: 'refund', partitionId: 1, version: 1 };
+  const isBlocked = (message: string, more = {}): boolean =>
+    isBlockedSwitch(
+      new KommanderError(message, { code: 'MACHINE_VERSION', details: { ...call, ...more } }),
+    );
+  assert.equal(isBlocked('in other words', { reason: 'down' }), true);
+  assert.equal(isBlocked('nothing was changed. It cannot switch yet: "b" is down'), true);
+  assert.equal(isBlocked('nothing was changed. The switch is under way'), false);
 });

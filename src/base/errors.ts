@@ -128,10 +128,9 @@ export function invalidArgument(name: string, message: string, cause?: unknown):
   return new KommanderError(message, { code: 'INVALID_ARGUMENT', details, cause });
 }
 
-/** Begins the obstacles in a message of MACHINE_VERSION. Clients of any release look for it. */
-export const blockedSwitchText = 'It cannot switch yet';
-
 /** Whether a call needs a switch that will not come before the deployment has gone on. */
 export function isBlockedSwitch(error: unknown): boolean {
-  return isKommanderError(error, 'MACHINE_VERSION') && error.message.includes(blockedSwitchText);
+  if (!isKommanderError(error, 'MACHINE_VERSION')) return false;
+  // A node of release 0.3.0 says so only in the message.
+  return error.details.reason !== undefined || error.message.includes('It cannot switch yet');
 }

@@ -267,7 +267,7 @@ test('a command that a partition does not have yet is refused, and the others go
   const service = (await cluster.restart('c', { stateMachine: next })).service(next);
   await assert.rejects(cluster.drive(service.refund('hamlet')), {
     code: 'MACHINE_VERSION',
-    details: { command: 'refund', partitionId: 1, version: 1 },
+    details: { command: 'refund', partitionId: 1, version: 1, reason: 'olderCode' },
   });
   assert.equal((await cluster.drive(service.book({ show: 'hamlet', id: '1' }))).free, 4);
 });

@@ -1,6 +1,6 @@
 // Lets a caller wait for the switch that its call needs, unless something blocks that switch.
 
-import { blockedSwitchText, KommanderError } from '../../../base/errors.ts';
+import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
@@ -130,15 +130,16 @@ export function versionRefusal(
   obstacles: readonly VersionObstacle[],
 ): KommanderError {
   const { partitionId, version, command } = call;
+  const reason = obstacles[0]?.reason;
   const why =
-    obstacles.length === 0
+    reason === undefined
       ? 'The switch to the next version is under way; try again'
-      : `${blockedSwitchText}: ${obstacles
+      : `It cannot switch yet: ${obstacles
           .slice(0, namedMax)
           .map(({ message }) => message)
           .join('. ')}`;
   return new KommanderError(
     `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. ${why}`,
-    { code: 'MACHINE_VERSION', details: { command, partitionId, version } },
+    { code: 'MACHINE_VERSION', details: { command, partitionId, version, ...(reason && { reason }) } },
   );
 }
