@@ -1,4 +1,4 @@
-# Three nodes on one machine. See docs/operate/deploy.md#containers.
+# Three nodes on one computer. See docs/operate/deploy.md#containers.
 name: kommander
 
 x-node: &node

@@ -14,7 +14,7 @@ groups:
         expr: max by (job, cause, severity, subject) (kommander_findings{cause=~"node-unreachable|link-cut"}) > 0
         for: 1m
         annotations:
-          summary: The network is cut, or a machine is off{{ with $labels.subject }}, at node {{ . }}{{ end }}
+          summary: The network is cut, or a computer is off{{ with $labels.subject }}, at node {{ . }}{{ end }}
           description: *explain
       - alert: KommanderQuorumLost
         expr: max by (job, cause, severity, subject) (kommander_findings{cause=~"quorum-lost|quorum-unreachable"}) > 0

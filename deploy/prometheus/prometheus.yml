@@ -1,4 +1,4 @@
-# Scrapes a cluster of three nodes on this machine: prometheus --config.file=prometheus.yml
+# Scrapes a cluster of three nodes on this computer: prometheus --config.file=prometheus.yml
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -59,7 +59,7 @@ export function formatEndpoint(parts: EndpointParts): string {
   return parts.host.includes(':') ? `[${parts.host}]:${parts.port}` : `${parts.host}:${parts.port}`;
 }
 
-/** Whether the text of the host alone shows that only this machine can reach it. */
+/** Whether the text of the host alone shows that only this computer can reach it. */
 export function isLoopbackHost(host: string): boolean {
   return (
     host.toLowerCase() === 'localhost' ||
@@ -69,7 +69,7 @@ export function isLoopbackHost(host: string): boolean {
 }
 
 /**
- * Whether a valid endpoint stands for all addresses of a machine: a node can listen there, but
+ * Whether a valid endpoint stands for all addresses of a computer: a node can listen there, but
  * cannot be called.
  */
 export function isWildcardEndpoint(endpoint: string): boolean {
@@ -126,9 +126,9 @@ function isIpv6Address(host: string): boolean {
 
 const listenAdvice: Readonly<Record<string, string>> = {
   EADDRINUSE: 'the port is in use: stop the other program, or choose another port',
-  EADDRNOTAVAIL: 'this machine has no such address: choose one of its own, or 0.0.0.0 for all',
+  EADDRNOTAVAIL: 'this computer has no such address: choose one of its own, or 0.0.0.0 for all',
   EACCES: 'this process may not listen there: choose a port above 1023',
-  ENOTFOUND: 'the name has no address: use an address of this machine',
+  ENOTFOUND: 'the name has no address: use an address of this computer',
 };
 
 /** Why listening failed, and what to do. */

@@ -42,8 +42,8 @@ interface Draft extends Nodes {
   readonly tallies: Record<MoveKind, Record<Measure, Tally>>;
 }
 
-/** A way to even out two nodes. */
-interface Shift {
+/** Two nodes that a kind of move could even out. */
+interface Imbalance {
   readonly kind: MoveKind;
   readonly measure: Measure;
   readonly from: PlacedNode;
@@ -198,7 +198,7 @@ function evenOut(
       if (emptier.length === 0) break;
       const held = partitions.filter((each) => holders(each, kind).includes(from.nodeId));
       for (const to of emptier) {
-        const move = bestShift(draft, { kind, measure, from, to }, held);
+        const move = bestMoveFor(draft, { kind, measure, from, to }, held);
         if (move !== undefined) return move;
       }
     }
@@ -206,8 +206,8 @@ function evenOut(
   return undefined;
 }
 
-function bestShift(draft: Draft, shift: Shift, held: readonly LedPartition[]): Move | undefined {
-  const { kind, measure, from, to } = shift;
+function bestMoveFor(draft: Draft, imbalance: Imbalance, held: readonly LedPartition[]): Move | undefined {
+  const { kind, measure, from, to } = imbalance;
   const { load, number } = draft.tallies[kind];
   const gap = amountOf(load, from) - amountOf(load, to);
   const tolerated = loadTolerance * amountOf(load, from);
@@ -215,7 +215,7 @@ function bestShift(draft: Draft, shift: Shift, held: readonly LedPartition[]): M
     measure === 'load' ? heat > 0 && heat < gap - tolerated : heat === 0 || heat <= gap;
   const position = draft.nodes.indexOf(to);
   const partition = lowest(
-    held.filter((each) => helps(each) && isAllowed(draft, shift, each)),
+    held.filter((each) => helps(each) && isAllowed(draft, imbalance, each)),
     ({ heat, leader, partitionId }) => [
       measure === 'load' ? heat * (heat - gap) : heat,
       Number(leader === from.nodeId),
@@ -234,8 +234,8 @@ function bestShift(draft: Draft, shift: Shift, held: readonly LedPartition[]): M
   return { ...replicaMove(draft, partition, change), cause: measure };
 }
 
-/** Whether no rule would undo the shift. */
-function isAllowed({ nodes }: Draft, { kind, from, to }: Shift, partition: LedPartition): boolean {
+/** Whether no rule would undo the move. */
+function isAllowed({ nodes }: Draft, { kind, from, to }: Imbalance, partition: LedPartition): boolean {
   if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader') return isVoter && claimToLead(to) >= Math.max(1, claimToLead(from));

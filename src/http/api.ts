@@ -42,7 +42,7 @@ export interface HttpApiOptions<Given = unknown> {
   readonly tokens?: TokenSource | undefined;
   /** Absent: nothing is encrypted. */
   readonly tls?: HttpTlsOptions | undefined;
-  /** Allow unauthenticated access from other machines. */
+  /** Allow unauthenticated access from other computers. */
   readonly insecure?: boolean | undefined;
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
@@ -55,7 +55,7 @@ export interface HttpApiOptions<Given = unknown> {
 export interface HttpApi<Given = unknown> {
   /** Where the API listens; empty if it does not. */
   readonly endpoint: Endpoint;
-  /** At which this machine reaches it. */
+  /** At which this computer reaches it. */
   readonly url: string | undefined;
   /**
    * Begins to serve the node; until then everything but `/healthz` is answered with
@@ -84,7 +84,7 @@ type Routes = RouteServer<MountedRoute, Caller>;
  * Opens the server; it answers SERVER_STARTING until a node is attached.
  *
  * @throws TRANSPORT_FAILED the address cannot be bound
- * @throws INVALID_OPTION `listen` is not an endpoint, or other machines reach it without
+ * @throws INVALID_OPTION `listen` is not an endpoint, or other computers reach it without
  *   authentication; the tokens or certificates cannot be read
  */
 export async function openHttpApi<Given>(options: HttpApiOptions<Given>): Promise<HttpApi<Given>> {

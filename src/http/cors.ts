@@ -48,9 +48,9 @@ export function shareWithOrigins(
 
 /** Which web pages a server without tokens trusts. */
 export interface PageRules extends Sharing {
-  /** Being on this machine is all that a caller proves. */
+  /** Being on this computer is all that a caller proves. */
   readonly trustsLoopback: boolean;
-  /** Whether a host name is one of this machine. */
+  /** Whether a host name is one of this computer. */
   readonly isLocalName: (name: string) => boolean;
 }
 
@@ -93,7 +93,7 @@ function isFromBrowser({ headers }: IncomingMessage): boolean {
 }
 
 /**
- * The owner of any other name can point it at this machine, and so give a page the origin of the
+ * The owner of any other name can point it at this computer, and so give a page the origin of the
  * API (DNS rebinding).
  */
 function isKnownHost({ origins, isLocalName }: PageRules, host: string): boolean {

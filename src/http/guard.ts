@@ -64,7 +64,7 @@ const problemTextsOf = ({ origins }: OptionNames) => ({
 type ProblemTexts = ReturnType<typeof problemTextsOf>;
 
 export interface HttpGuardOptions {
-  /** Only this machine can reach the port. */
+  /** Only this computer can reach the port. */
   readonly isLoopback: boolean;
   readonly sharing: Sharing;
   readonly optionNames: OptionNames;
@@ -187,9 +187,9 @@ export function challengeOf(error: KommanderError): string {
 }
 
 /**
- * Checks that other machines cannot reach the API without authentication.
+ * Checks that other computers cannot reach the API without authentication.
  *
- * @returns whether only this machine can reach it
+ * @returns whether only this computer can reach it
  * @throws INVALID_OPTION
  */
 export function checkHttpListen(options: {
@@ -206,7 +206,7 @@ export function checkHttpListen(options: {
     isLoopbackHost(parseEndpoint(listen, { option: 'http', portMin: 0 }).host);
   if (tokens !== undefined || tls?.mode === 'mtls' || insecure || isLoopback) return isLoopback;
   throw usageError(
-    `${names.listen}: other machines ${listen === undefined ? 'may reach the handler' : `can reach ${listen}`}, and could read and write everything without authentication: ` +
+    `${names.listen}: other computers ${listen === undefined ? 'may reach the handler' : `can reach ${listen}`}, and could read and write everything without authentication: ` +
       `give ${names.guards}; or listen on 127.0.0.1; or give ${names.insecure} if the network is trusted`,
     { option: 'http', ...(listen !== undefined && { value: listen }) },
   );

@@ -31,7 +31,7 @@ export interface EngineChoice {
   readonly engine: DurableEngineName;
   /** Why the engine was chosen, as a text for people. */
   readonly reason: string;
-  /** Whether the engine is not safe on this machine. */
+  /** Whether the engine is not safe on this computer. */
   readonly isNotable: boolean;
 }
 
@@ -50,7 +50,7 @@ export interface DurableWalOptions {
  * @throws WAL_VERSION (from `open`) the directory holds other files, or a store of an unknown
  *   engine
  * @throws MISSING_DEPENDENCY (from `open`) the engine that wrote the directory does not work on
- *   this machine
+ *   this computer
  */
 export function durableWal(options: DurableWalOptions): Wal {
   const path = storePath(options);

@@ -36,7 +36,7 @@ export interface CertificateOrder {
    * authority has 3650.
    */
   readonly days?: number;
-  /** When they become valid (default: the clock of this machine). */
+  /** When they become valid (default: the clock of this computer). */
   readonly clock?: Pick<Clock, 'wallMs'>;
 }
 
@@ -51,7 +51,7 @@ export interface DirectoryCertificate {
 
 const dayMs = 86_400_000;
 const daysMax = 3_650;
-/** Clocks of other machines may be slower than this one. */
+/** Clocks of other computers may be slower than this one. */
 const clockSlackMs = 3_600_000;
 
 /**

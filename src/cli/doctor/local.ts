@@ -164,7 +164,7 @@ function ownTarget(options: ServeOptions): Target {
   return targetAt(`${httpSecurity ? 'https' : 'http'}://${reachable(options.http)}`, credentials);
 }
 
-/** Where this machine reaches what listens at `endpoint`. */
+/** Where this computer reaches what listens at `endpoint`. */
 function reachable(endpoint: string): string {
   if (!isWildcardEndpoint(endpoint)) return endpoint;
   const { host, port } = parseEndpoint(endpoint, { option: 'listen' });

@@ -25,7 +25,7 @@ export async function checkPorts(options: ServeOptions): Promise<Check[]> {
 }
 
 /**
- * A node whose peers are on other machines needs more than a loopback address, unless a proxy
+ * A node whose peers are on other computers needs more than a loopback address, unless a proxy
  * stands in between.
  */
 export function checkLoopback(options: ServeOptions, peers: readonly string[]): Check[] {

@@ -5,7 +5,7 @@ import { timerMsMax } from '../../base/option-table.ts';
 import type { Clock } from '../../recipes/library.ts';
 
 /**
- * Returns a function for the milliseconds since now. They include a suspension of the machine,
+ * Returns a function for the milliseconds since now. They include a suspension of the computer,
  * which only the wall clock sees.
  */
 export function stopwatch(): () => number {

@@ -123,7 +123,7 @@ const thisMachine = '127.0.0.1';
 /** An address that is called. */
 export const calledEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
 
-/** An address to listen on. As in other servers, `:PORT` means all addresses of the machine. */
+/** An address to listen on. As in other servers, `:PORT` means all addresses of the computer. */
 export function listenEndpoint(portMin: 0 | 1): OptionValue<Endpoint> {
   return endpoint('0.0.0.0', portMin);
 }

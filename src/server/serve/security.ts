@@ -40,7 +40,7 @@ export function openTransport(
 }
 
 /**
- * How nodes authenticate each other. Undefined: they do not, and only this machine can reach the
+ * How nodes authenticate each other. Undefined: they do not, and only this computer can reach the
  * node.
  *
  * @throws INVALID_OPTION options that do not fit together; the message says what to do
@@ -148,7 +148,7 @@ function checkListen({ listen, security, insecure }: ServeOptions): void {
   if (isProved || insecure || isLoopbackHost(host)) return;
   throw misfit(
     'listen',
-    `--listen: other machines can reach ${listen} without authentication: ` +
+    `--listen: other computers can reach ${listen} without authentication: ` +
       'give --security mtls or --security shared-secret; or listen on 127.0.0.1; or give --insecure if the network is trusted',
   );
 }

@@ -44,11 +44,11 @@ export interface MachineTrouble {
   readonly fate: Exclude<MachineFate, 'goesOn'>;
   /** The steps of this work, in any machine, that succeed before the failure. */
   stepsBefore: number;
-  /** Ends the process of the machine. */
+  /** Ends the process of the computer. */
   readonly die: (life: Life) => void;
 }
 
-/** One machine of the cluster: its disk persists, and processes start and end on it. */
+/** One computer of the cluster: its disk persists, and processes start and end on it. */
 export interface Seat {
   /** The entry that the operator skips before the next start. */
   entryToSkip?: string | undefined;

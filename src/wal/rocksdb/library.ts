@@ -93,7 +93,7 @@ const openOptions = {
 /**
  * Loads `@nxtedition/rocksdb`.
  *
- * @throws MISSING_DEPENDENCY it is not installed, or does not run on this machine
+ * @throws MISSING_DEPENDENCY it is not installed, or does not run on this computer
  */
 export async function importRocksDb(
   load: () => Promise<RocksBinding> = importPackage,

@@ -163,7 +163,7 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
   if (cause === undefined || !isMutual(cause) || alike.length < Math.max(2, connections.length))
     return undefined;
   const { text, nextStep } = mutual[cause];
-  const doubt = cause === 'node-unreachable' ? ', unless their machines are all down' : '';
+  const doubt = cause === 'node-unreachable' ? ', unless their computers are all down' : '';
   const summary = `node ${nodeId} ${text} ${listed(alike.map(({ peer }) => peer))}${doubt}`;
   return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
 }

@@ -12,7 +12,7 @@ export interface HttpOptions {
   /**
    * The [tokens](docs/operate/security.md) that callers need: a list, in which limits may follow a
    * token after a space, or a file with one in each line, which is read again when it changes. A
-   * port that other machines can reach needs `tokens`, `mtls` or `insecure`.
+   * port that other computers can reach needs `tokens`, `mtls` or `insecure`.
    */
   readonly tokens?: readonly string[] | { readonly file: string } | undefined;
   /** Encrypts the port. With the mode `mtls`, callers need a certificate. */
@@ -21,7 +21,7 @@ export interface HttpOptions {
   readonly origins?: readonly string[] | undefined;
   /** The path under which your own server gives requests to the handler, such as `'/kommander'`. */
   readonly path?: string | undefined;
-  /** Lets other machines use the port without authentication. */
+  /** Lets other computers use the port without authentication. */
   readonly insecure?: boolean | undefined;
 }
 
