@@ -27,12 +27,11 @@ export function singleText(restored: RestoreResult, options: ServeOptions): stri
   const { clusterId, partitions, machines = [] } = restored;
   const { nodeId, data, members = [] } = options;
   const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's place\n`;
-  const flags = `--data ${data} --partitions ${partitions}`;
   if (machines.every((name) => name === 'recipes'))
-    return `${head}start it with\n  kommander serve --node-id ${nodeId} ${flags} --members ${memberItems(members).join()}\n`;
+    return `${head}start it with\n  kommander serve --node-id ${nodeId} --data ${data} --partitions ${partitions} --members ${memberItems(members).join()}\n`;
   return (
-    `${head}open it with your program, which has ${machines.join(', ')} in the option machines, and\n` +
-    `  data: ${JSON.stringify(data)}, partitions: ${partitions}\n` +
-    `or run the file that exports these services:\n  kommander serve FILE ${flags}\n`
+    `${head}to look into it, serve a file that exports ${machines.join(', ')}, at a free port:\n` +
+    `  kommander serve FILE --data ${data} --http 127.0.0.1:7104\n` +
+    `or give openNode these machines, and data: ${JSON.stringify(data)}\n`
   );
 }
