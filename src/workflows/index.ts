@@ -12,6 +12,6 @@ export {
   type WorkflowOptions,
 } from './definition.ts';
 export { openWorkflows } from './open.ts';
-export { workflowMachine } from './service/machine.ts';
+export { type WorkflowMachine, workflowMachine } from './service/machine.ts';
 export type { RunStatus } from './service/state.ts';
 export type { RunCounts, RunDetails, RunSummary, StepSummary } from './service/views.ts';

@@ -144,18 +144,19 @@ export function idleResult(call: OperationCall): { readonly result: unknown } | 
 type RecipeMachine = Machine<State, OperationCall, unknown, Queries>;
 
 /** The input of `recipeMachine.commands.push`. */
-interface SentJob extends Settings {
+type SentJob = Settings & {
   readonly queue: string;
   readonly value: unknown;
-}
+};
 
-interface JobReceiver {
+/** No interfaces, which the declarations of a module that exports the machine could not name. */
+type JobReceiver = {
   /** For `context.send`: adds a job to a queue. */
   readonly commands: { readonly push: (state: State, job: SentJob) => void };
   /** These two let `node.failedMessages` take the machine. */
   readonly queries: unknown;
   readonly events: unknown;
-}
+};
 
 function laterVersion(
   version: Version,

@@ -70,8 +70,7 @@ function ofRun<View>(view: (run: Run) => View): (state: State, name: RunName) =>
   };
 }
 
-/** Give it to every node, under the name `workflows` in the option `machines`. */
-export const workflowMachine = defineMachine({
+const machine = defineMachine({
   name: serviceName,
   initial: (): State => new Map(),
   keyed: true,
@@ -121,3 +120,11 @@ export const workflowMachine = defineMachine({
     backlogs: query({ combine: (parts: Backlog[][]) => parts.flat(), public: true }, backlogsOf),
   },
 });
+
+type Inferred = typeof machine;
+
+/** The type of `workflowMachine`. The declarations of a module that exports it need this name. */
+export interface WorkflowMachine extends Inferred {}
+
+/** Give it to every node, under the name `workflows` in the option `machines`. */
+export const workflowMachine: WorkflowMachine = machine;
