@@ -171,7 +171,11 @@ async function tryTakeOver(shipping: Shipping, chain: Chain): Promise<boolean> {
       cuts.waiting.shift();
       forgetKnown(cuts);
     } else if (await isOwnHistory(chain, cut)) return true;
-    else throw otherCluster(chain.objects, 'was continued by a copy of this cluster, or is from before its data was deleted');
+    else
+      throw otherCluster(
+        chain.objects,
+        'was continued by a copy of this cluster, or is from before its data was deleted',
+      );
   }
   return false;
 }

@@ -4,7 +4,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorDetailNames } from './error-details.ts';
-import { errorCatalogue, FreeKommanderError, isBlockedSwitch, isKommanderError, KommanderError } from './errors.ts';
+import {
+  errorCatalogue,
+  FreeKommanderError,
+  isBlockedSwitch,
+  isKommanderError,
+  KommanderError,
+} from './errors.ts';
 
 test('every code has details of its own, and asking for the code makes them known', () => {
   assert.deepEqual(Object.keys(errorDetailNames).sort(), Object.keys(errorCatalogue).sort());

@@ -42,7 +42,11 @@ test('a refusal names the option and the valid values, and shows neither a secre
     ['most', 3, 'is 3; expected at least 2 × least, which is 4'],
     ['token', 'hunter2', 'is not valid; expected three letters'],
     ['sync', 1, 'is 1; expected true or false'],
-    ['tokne', 1, 'is not known; the options are least, most, path, sync, token. Did you mean token?'],
+    [
+      'tokne',
+      1,
+      'is not known; the options are least, most, path, sync, token. Did you mean token?',
+    ],
     ['toString', 1, 'is not known; the options are least, most, path, sync, token'],
   ];
   for (const [name, value, what] of refusals) {

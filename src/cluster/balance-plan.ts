@@ -206,7 +206,11 @@ function evenOut(
   return undefined;
 }
 
-function bestMoveFor(draft: Draft, imbalance: Imbalance, held: readonly LedPartition[]): Move | undefined {
+function bestMoveFor(
+  draft: Draft,
+  imbalance: Imbalance,
+  held: readonly LedPartition[],
+): Move | undefined {
   const { kind, measure, from, to } = imbalance;
   const { load, number } = draft.tallies[kind];
   const gap = amountOf(load, from) - amountOf(load, to);
@@ -235,7 +239,11 @@ function bestMoveFor(draft: Draft, imbalance: Imbalance, held: readonly LedParti
 }
 
 /** Whether no rule would undo the move. */
-function isAllowed({ nodes }: Draft, { kind, from, to }: Imbalance, partition: LedPartition): boolean {
+function isAllowed(
+  { nodes }: Draft,
+  { kind, from, to }: Imbalance,
+  partition: LedPartition,
+): boolean {
   if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader') return isVoter && claimToLead(to) >= Math.max(1, claimToLead(from));

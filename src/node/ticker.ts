@@ -48,7 +48,11 @@ export function startTimer(layers: Layers): void {
     // While this process was blocked, messages from peers have accumulated in its sockets. Let the
     // event loop read them first, which takes two turns: otherwise an election could start although
     // the leader is alive.
-    layers.observe({ level: 'warn', name: 'timer-late', fields: { latenessMs: Math.round(latenessMs) } });
+    layers.observe({
+      level: 'warn',
+      name: 'timer-late',
+      fields: { latenessMs: Math.round(latenessMs) },
+    });
     clock.defer(() => clock.defer(() => beat(latenessMs)));
   };
   const beat = (latenessMs: number): void => {

@@ -60,7 +60,10 @@ export function inCluster(nodeId: NodeId, options: Placing): Place {
   const members = options.members ?? options.discovery?.fixedNodes;
   const listed = members && checkMembers(members);
   if (options.members !== undefined && !listed?.has(nodeId))
-    throw invalidOption('members', `does not list this node, "${nodeId}". Correct its id; a node that is new to a running cluster takes join instead`);
+    throw invalidOption(
+      'members',
+      `does not list this node, "${nodeId}". Correct its id; a node that is new to a running cluster takes join instead`,
+    );
   const listen = options.listen ?? listed?.get(nodeId);
   if (listen !== undefined) return { nodeId, listen };
   throw invalidOption(

@@ -33,7 +33,8 @@ export interface SteadyClock {
 interface SteadyClockOptions {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   /**
-   * The time at which this clock starts if the computer's wall clock is earlier, or cannot be right.
+   * The time at which this clock starts if the computer's wall clock is earlier, or cannot be
+   * right.
    */
   readonly floorMs: number;
   /** Must not read this clock. */

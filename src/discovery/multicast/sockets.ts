@@ -51,8 +51,8 @@ const virtualInterface =
   /^(?:veth|cali|cni|cilium|lxc|flannel|weave|docker|podman|br-|virbr|vnet|tap|vmnet|vboxnet)/;
 /**
  * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to
- * the port receives everything that any socket of the computer has joined. On other systems a socket
- * receives only what it has joined itself.
+ * the port receives everything that any socket of the computer has joined. On other systems a
+ * socket receives only what it has joined itself.
  */
 const isHeardByAll = process.platform === 'linux';
 /** The highest number of datagrams per interface that wait to be sent; further ones are dropped. */

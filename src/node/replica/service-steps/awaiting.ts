@@ -140,6 +140,9 @@ export function versionRefusal(
           .join('. ')}`;
   return new KommanderError(
     `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. ${why}`,
-    { code: 'MACHINE_VERSION', details: { command, partitionId, version, ...(reason && { reason }) } },
+    {
+      code: 'MACHINE_VERSION',
+      details: { command, partitionId, version, ...(reason && { reason }) },
+    },
   );
 }
