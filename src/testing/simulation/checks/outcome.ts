@@ -52,11 +52,13 @@ const recoveryMs = 20_000;
 export async function recover(world: World): Promise<void> {
   const { time, settings } = world;
   const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
-  const endMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
+  const quickEndMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
+  let endMs = quickEndMs;
   for (;;) {
     if (world.violation !== undefined) return;
     const unrest = firstUnrest(world);
     if (unrest === undefined) break;
+    endMs = Math.max(endMs, quickEndMs + backlogMs(world));
     if (time.monotonicMs() >= endMs) {
       throw new ViolationError(
         'Liveness: a healed cluster has one leader per partition and equal replicas within a bound',
@@ -66,6 +68,15 @@ export async function recover(world: World): Promise<void> {
     }
     await time.run(settings.electionMs / 4);
   }
+}
+
+/** The time that the plan's slow state machines need, on average, for the longest backlog. */
+function backlogMs(world: World): number {
+  let entryCount = 0;
+  for (const life of openLives(world))
+    for (const { raft, applying } of life.host?.replicas.partitions.values() ?? [])
+      entryCount = Math.max(entryCount, raft.log.commitIndex - applying.lastApplied);
+  return (entryCount * world.settings.applyMsMax) / 2;
 }
 
 /** Describes the first thing that has not settled yet; undefined if all is at rest. */

@@ -67,7 +67,8 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
         knownMissedMs = missedMs;
         timer = arm(Math.max(0, dueMs + missedMs - time.monotonicMs()));
       };
-      let timer = arm(delayMs / rate);
+      // Rounding could swallow a tiny delay, and a wait for the rest of a deadline would never end.
+      let timer = arm(delayMs > 0 ? Math.max(delayMs / rate, 1e-6) : 0);
       return {
         cancel() {
           isCancelled = true;
