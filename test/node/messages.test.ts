@@ -293,9 +293,9 @@ test('a long chain of messages and answers is a finding while it runs, and is no
     name: 'stubborn',
     initial: () => ({ count: 0 }),
     commands: {
-      ask(state, countMax: number, { send }) {
+      ask(state, countMax: number, context) {
         if (++state.count >= countMax) return;
-        send(stubborn.commands.deny, countMax, { onRefusal: stubborn.commands.ask });
+        context.send(stubborn.commands.deny, countMax, { onRefusal: stubborn.commands.ask });
       },
       deny: (_state, _countMax: number, context) => context.refuse('NO'),
     },

@@ -255,7 +255,7 @@ export const seededBugs: readonly SeededBug[] = [
       {
         function: 'produceState',
         beside: 'takeDueSnapshot',
-        change: { condition: 'never' },
+        change: { condition: 'never', at: 2 },
       },
     ],
   },
@@ -502,7 +502,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 129,
+    seed: 275,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {

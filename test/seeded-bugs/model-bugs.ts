@@ -597,4 +597,23 @@ export const modelBugs: readonly SeededBug[] = [
       { function: 'stepTime', change: { returns: 'undefined' } },
     ],
   },
+  // A busy leader
+  {
+    id: 'held-entries-left-out',
+    says: 'A batch for a slower follower begins where the held entries do, but lacks them.',
+    profile: 'moments',
+    model: 'busy',
+    seed: 2,
+    places: [
+      { function: 'joined', beside: 'tryBatch', change: { property: 'entries', is: 'entries' } },
+    ],
+  },
+  {
+    id: 'direct-query-at-once',
+    says: 'A query of a service runs on the local replica without waiting for the leader.',
+    profile: 'moments',
+    model: 'busy',
+    seed: 1,
+    places: [{ function: 'submitQuery', change: { condition: 'always', at: 3 } }],
+  },
 ];

@@ -426,7 +426,9 @@ function deliver(
   to.clock.input(() => {
     if (!to.isOpen) return;
     const { lane, bytes, isCopy } = arrival;
-    const { frame } = to.decoder.decode(bytes);
+    const { frame, skippedCount, firstProblem } = to.decoder.decode(bytes);
+    // Raft would repeat what is skipped, and so hide a bug of the sender.
+    if (skippedCount > 0) throw new Error(`${from.nodeId} sent a malformed item: ${firstProblem}`);
     const taken = isCopy ? repeatablePart(frame) : frame;
     if (from.clock.isDead) network.coverage.messageFromThePast += 1;
     if (isCopy) network.coverage.messageDuplicated += 1;
