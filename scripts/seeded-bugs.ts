@@ -3,7 +3,7 @@
 // not found with that seed is looked for with others: a change of the sources may have moved it.
 // One that is not found at all is a missing check.
 
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import type { SeededBug } from '../test/seeded-bugs/bug.ts';
@@ -47,16 +47,12 @@ for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
 process.stdout.write(`${missed.length} not found${missed.length > 0 ? `: ${missed}` : ''}\n`);
 process.exitCode = missed.length > 0 ? 1 : 0;
 
-function writeSeed({ id, model }: SeededBug, seed: number): void {
-  const own: Record<string, string> = {
-    skips: 'skip-bugs',
-    databases: 'database-bugs',
-    backups: 'backup-bugs',
-    bank: 'message-bugs',
-    'continuous-backups': 'backup-bugs',
-  };
-  const name = model === undefined ? 'catalogue' : (own[model] ?? 'model-bugs');
-  const file = new URL(`../test/seeded-bugs/${name}.ts`, import.meta.url);
+function writeSeed({ id }: SeededBug, seed: number): void {
+  const folder = new URL('../test/seeded-bugs/', import.meta.url);
   const place = new RegExp(`(?<before>id: '${id}',.*?seed: )[\\d_]+`, 's');
-  writeFileSync(file, readFileSync(file, 'utf8').replace(place, `$<before>${seed}`));
+  for (const name of readdirSync(folder)) {
+    const file = new URL(name, folder);
+    const text = readFileSync(file, 'utf8');
+    if (place.test(text)) writeFileSync(file, text.replace(place, `$<before>${seed}`));
+  }
 }

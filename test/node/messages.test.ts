@@ -293,7 +293,7 @@ test('a long chain of messages and answers is a finding while it runs, and is no
     name: 'stubborn',
     initial: () => ({ count: 0 }),
     commands: {
-      ask(state, countMax: number, context) {
+      ask: (state, countMax: number, context): void => {
         if (++state.count >= countMax) return;
         context.send(stubborn.commands.deny, countMax, { onRefusal: stubborn.commands.ask });
       },

@@ -5,10 +5,12 @@ import type { SeededBug } from './bug.ts';
 import { databaseBugs } from './database-bugs.ts';
 import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
+import { recipeBugs } from './recipe-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
 
 export const bugsOfModels: readonly SeededBug[] = [
   ...modelBugs,
+  ...recipeBugs,
   ...messageBugs,
   ...skipBugs,
   ...backupBugs,
