@@ -1,0 +1,72 @@
+// The calls that a worker makes to the service: what they cost, and what follows a refusal.
+
+import assert from 'node:assert/strict';
+import { after, afterEach, before, beforeEach, test } from 'node:test';
+import { serialize } from 'node:v8';
+import type { TestCluster } from '../../src/testing/index.ts';
+import {
+  defineWorkflow,
+  openWorkflows,
+  type Workflows,
+  workflowMachine,
+} from '../../src/workflows/index.ts';
+import { reached, workflowCluster } from './support.ts';
+
+let cluster: TestCluster;
+let flows: Workflows;
+/** Sees each call before the service does, and refuses it by throwing. */
+let onCall: (name: string, input: unknown) => void;
+
+before(async () => {
+  cluster = await workflowCluster(1);
+});
+beforeEach(() => {
+  const node = cluster.node();
+  const real = node.service(workflowMachine);
+  const get = (_: object, name: 'save') => async (input: never) => {
+    onCall(name, input);
+    return await real[name](input);
+  };
+  onCall = () => {};
+  flows = openWorkflows({
+    nodeId: node.nodeId,
+    clock: node.clock,
+    subscribe: node.subscribe.bind(node),
+    service: () => new Proxy({}, { get }),
+  } as never);
+});
+afterEach(() => flows.close({ timeoutMs: 0 }));
+after(() => cluster.close());
+
+test('while runs sleep, a worker makes no call and no entry is written', async () => {
+  const sleeper = defineWorkflow('sleeper', (flow) => flow.sleep('night', '14d'));
+  flows.work([sleeper]);
+  await reached({ cluster, flows }, [sleeper, await flows.start(sleeper)], 'waiting');
+  // One late entry of the node follows the last write.
+  for (const _ of [1, 2, 3]) await cluster.advance(3_600_000);
+  const lastIndexes = (): number[] =>
+    cluster
+      .node()
+      .status()
+      .partitions.map(({ lastIndex }) => lastIndex);
+  const atFirst = lastIndexes();
+  const calls: string[] = [];
+  onCall = (name) => calls.push(name);
+  await cluster.advance(86_400_000);
+  assert.deepEqual(calls, []);
+  assert.deepEqual(lastIndexes(), atFirst);
+});
+
+test('the thousandth step writes about as many bytes as the first', async () => {
+  const long = defineWorkflow('long', async (flow) => {
+    const step = (at: number) => flow.step(`${at}`, () => at);
+    await step(1);
+    await Promise.all(Array.from({ length: 998 }, (_, at) => step(at + 2)));
+    await step(1_000);
+  });
+  const sizes: number[] = [];
+  onCall = (name, input) => name === 'save' && sizes.push(serialize(input).length);
+  flows.work([long]);
+  await flows.run(long);
+  assert.ok(Number(sizes.at(-1)) < 1.2 * Number(sizes[0]));
+});
