@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
 import { serialize } from 'node:v8';
+import { KommanderError } from '../../src/index.ts';
 import type { TestCluster } from '../../src/testing/index.ts';
 import {
   defineWorkflow,
@@ -69,4 +70,40 @@ test('the thousandth step writes about as many bytes as the first', async () => 
   flows.work([long]);
   await flows.run(long);
   assert.ok(Number(sizes.at(-1)) < 1.2 * Number(sizes[0]));
+});
+
+function refuse(command: string, code: string): void {
+  onCall = (name) => {
+    if (name === command) throw new KommanderError('not now', { code } as never);
+  };
+}
+
+for (const code of ['STATE_FULL', 'MEMORY_FULL', 'DISK_FULL'])
+  test(`a step does not run again because its result is refused with ${code}`, async () => {
+    let count = 0;
+    const paying = defineWorkflow(code, (flow) => flow.step('pay', () => ++count));
+    const errors: unknown[] = [];
+    flows.work([paying], { leaseMs: 2_000, onError: (error) => errors.push(error) });
+    refuse('save', code);
+    const id = await flows.start(paying);
+    await cluster.advance(5_000);
+    onCall = () => {};
+    await cluster.advance(2_000);
+    assert.equal((await reached({ cluster, flows }, [paying, id], 'completed')).result, 1);
+    assert.equal((errors[0] as KommanderError).code, code);
+  });
+
+test('a write is not repeated if it may have committed, or if its worker has stopped', async () => {
+  for (const code of ['OUTCOME_UNKNOWN', 'STATE_FULL']) {
+    const once = defineWorkflow(`once-${code}`, (flow) => flow.step('pay', () => 1));
+    const refused = Promise.withResolvers<unknown>();
+    const worker = flows.work([once], { onError: refused.resolve });
+    refuse('save', code);
+    const id = await flows.start(once);
+    await refused.promise;
+    if (code === 'STATE_FULL') await worker.stop({ timeoutMs: 0 });
+    onCall = () => {};
+    await cluster.advance(1_000);
+    assert.deepEqual((await flows.inspect(once, id))?.steps, []);
+  }
 });

@@ -4,7 +4,7 @@
 
 import { isKommanderError, KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
-import type { Link } from '../link.ts';
+import { type Link, pauseMs } from '../link.ts';
 import type { Save } from '../service/inputs.ts';
 import { type Change, isEnd, isFinal, limits, sizeOf, undoPrefix } from '../service/state.ts';
 import type { Claim, Tail } from '../service/views.ts';
@@ -18,7 +18,7 @@ export interface Host {
   readonly link: Link;
   readonly leaseMs: number;
   readonly isStopping: boolean;
-  report(error: unknown, run: string, step?: string): void;
+  report(error: unknown, run?: string, step?: string): void;
 }
 
 type Next = Pick<Save, 'status' | 'result' | 'error'>;
@@ -103,7 +103,9 @@ export class Execution {
   async #catchUp(tail: Tail): Promise<void> {
     const { replay } = this;
     if (tail.length > replay.length) {
-      const entries = await this.#host.link.entriesOf(this.claim, replay.length, tail);
+      const entries = await this.#patiently(() =>
+        this.#host.link.entriesOf(this.claim, replay.length, tail),
+      );
       if (entries === undefined) return this.lose('it was removed or retried');
       for (const entry of entries) replay.note(entry);
     }
@@ -228,17 +230,17 @@ export class Execution {
     const sentMs = link.clock.monotonicMs();
     [this.#unsaved, this.#unsavedSize, this.#hasNews] = [[], 0, false];
     let next = wanted;
-    const saved = await link.service
-      .save({ run, token, changes, ...next })
-      .catch((error: unknown) => {
-        if (!isKommanderError(error) || !unwritable.has(error.code)) throw error;
-        this.lose('its progress cannot be written');
-        next = {
-          status: 'stuck',
-          error: `its progress cannot be written: ${problemOf(error).message}`,
-        };
-        return link.service.save({ run, token, changes: [], ...next });
-      });
+    const saved = await this.#patiently(() =>
+      link.service.save({ run, token, changes, ...next }),
+    ).catch((error: unknown) => {
+      if (!isKommanderError(error) || !unwritable.has(error.code)) throw error;
+      this.lose('its progress cannot be written');
+      next = {
+        status: 'stuck',
+        error: `its progress cannot be written: ${problemOf(error).message}`,
+      };
+      return link.service.save({ run, token, changes: [], ...next });
+    });
     if (saved === undefined) this.lose('its lease has ended');
     else if (saved.isHeld) {
       this.confirmedMs = Math.max(this.confirmedMs, sentMs);
@@ -249,6 +251,27 @@ export class Execution {
       if (isEnd(status)) link.tell({ name: 'ended', data: { run, stamp, status, result, error } });
     }
     return saved?.isHeld === true;
+  }
+
+  /**
+   * Repeats a call that is refused for now, while the worker renews the lease. Another worker would
+   * run the steps again, and be refused too.
+   *
+   * @returns undefined if the run is lost first
+   */
+  async #patiently<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
+    const { link, leaseMs } = this.#host;
+    for (let waitMs = pauseMs; !this.#isLost; waitMs = Math.min(2 * waitMs, leaseMs)) {
+      try {
+        return await call();
+      } catch (error) {
+        // A write that has committed would add its changes twice.
+        if (!isKommanderError(error) || !error.retryable || error.mayHaveCommitted) throw error;
+        this.#host.report(error);
+      }
+      await new Promise<void>((resolve) => link.clock.setTimer(waitMs, resolve));
+    }
+    return undefined;
   }
 }
 

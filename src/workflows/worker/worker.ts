@@ -192,7 +192,7 @@ export class RunWorker implements Host {
     const workflow = this.#workflows.get(nameOf(run).workflow) as Workflow;
     const execution =
       parked?.claim.stamp === claim.stamp ? parked : new Execution(this, workflow, claim);
-    if (this.#held.get(run)?.isWorking) this.#held.get(run)?.lose('its lease has ended');
+    this.#held.get(run)?.lose('its lease has ended');
     this.#held.set(run, execution);
     this.#usedCount += 1;
     this.#planLook();
