@@ -107,3 +107,18 @@ test('a write is not repeated if it may have committed, or if its worker has sto
     assert.deepEqual((await flows.inspect(once, id))?.steps, []);
   }
 });
+
+test('a review that has failed is repeated', async () => {
+  const version = (wait: string) => defineWorkflow('reviewed', (flow) => flow.waitFor(wait));
+  const first = flows.work([version('old')]);
+  const run = ['reviewed', await flows.start('reviewed')] as const;
+  await cluster.advance(100);
+  await first.stop();
+  refuse('review', 'NO_LEADER');
+  flows.work([version('new')], { onError: () => {} });
+  await cluster.advance(100);
+  await reached({ cluster, flows }, run, 'waiting');
+  onCall = () => {};
+  await cluster.advance(500);
+  await reached({ cluster, flows }, run, 'stuck');
+});

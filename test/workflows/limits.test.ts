@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { defineWorkflow } from '../../src/workflows/index.ts';
 import { cancel, retry, signal, start } from '../../src/workflows/service/operating.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
-import { check, due, review, take } from '../../src/workflows/service/working.ts';
+import { check, due, review, save, take } from '../../src/workflows/service/working.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
 
@@ -44,6 +44,32 @@ test('a run keeps a bounded number of signals', () => {
   const send = () => signal(turn, run, { workflow: 'w', id: 'a', name: 's' });
   for (let at = 0; at < limits.signalsMax; at++) send();
   assert.throws(send, /TOO_MANY_SIGNALS/);
+});
+
+test('a new worker or a retry gives a stuck run all its tries again', (t) => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const timers = t.mock.method(turn.context, 'setTimer').mock;
+  const countTries = (whileHeld?: () => void): number => {
+    for (let count = 0; ; count++) {
+      take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
+      if (count === 0) whileHeld?.();
+      timers.resetCalls();
+      save(turn, { run: run.key, token: turn.shard.lastToken, changes: [], status: 'stuck' });
+      if (timers.callCount() === 0) return count;
+      due(turn, { run: run.key, name: '' });
+    }
+  };
+  assert.equal(countTries(), limits.stuckCountMax);
+  review(turn);
+  assert.equal(countTries(), limits.stuckCountMax);
+  retry(turn, run);
+  assert.equal(countTries(), limits.stuckCountMax);
+  due(turn, { run: run.key, name: '' });
+  assert.equal(
+    countTries(() => review(turn)),
+    limits.stuckCountMax,
+  );
 });
 
 test('a run that loses ten workers in a row is stuck until it is retried', () => {

@@ -104,6 +104,7 @@ export function retry(turn: Turn, run: Run): boolean {
   if (run.status !== 'failed' && run.status !== 'stuck') return false;
   // A lost step stays in doubt.
   run.lossCount = Math.min(run.lossCount, 1);
+  run.stuckCount &&= 0;
   if (run.status === 'failed') {
     unkeep(turn.shard, run);
     rewind(run);

@@ -109,7 +109,7 @@ export interface Run {
   signals?: { readonly name: string; readonly value: unknown; readonly size: number }[] | undefined;
   /** The workers that have fallen silent since the run's last progress. */
   lossCount: number;
-  /** How often it has been stuck since then. */
+  /** How often it has been stuck since then, or since the last review or retry. */
   stuckCount?: number;
   /** How often a retry has begun a step anew, which gives it another idempotency key. */
   repeats?: Map<string, number>;

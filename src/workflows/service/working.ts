@@ -159,12 +159,15 @@ const reviewLimits = { seenMax: 50_000, wokenMax: 64 } as const;
  * each place: if the code is gone, that shows now and not when they are due.
  */
 export function review(turn: Turn): void {
-  const { runs, lines } = turn.shard;
+  const { runs, lines, leases } = turn.shard;
   for (const { stuck } of lines.values())
     for (const key of stuck) {
       const run = runs.get(key) as Run;
       if (run.lossCount < limits.lossesMax) setStatus(turn, run, 'ready');
     }
+  // A worker with the old code may take a run first, or hold it now, so the tries begin anew.
+  for (const index of [leases, ...Array.from(lines.values(), ({ ready }) => ready)])
+    for (const key of index.keys()) (runs.get(key) as Run).stuckCount &&= 0;
   const places = new Set<string>();
   let seenCount = 0;
   for (const run of runs.values()) {

@@ -144,9 +144,17 @@ export class RunWorker implements Host {
         if (ready.some((name) => this.#workflows.has(name))) this.#hinted.add(shard);
         if (this.#reviewed.has(shard)) continue;
         this.#reviewed.add(shard);
-        this.link.service.review({ shard }).catch((error: unknown) => this.report(error));
+        this.#review(shard);
       }
     this.#free(0);
+  }
+
+  #review(shard: string): void {
+    if (this.isStopping) return;
+    this.link.service.review({ shard }).catch((error: unknown) => {
+      this.report(error);
+      this.link.clock.setTimer(pauseMs, () => this.#review(shard));
+    });
   }
 
   /** Gives places back, and divides the free ones among the shards that have ready runs. */
