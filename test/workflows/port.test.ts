@@ -4,7 +4,9 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { singleText } from '../../src/cli/text/restore.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
 import { newFolder } from '../cli/support.ts';
@@ -70,4 +72,33 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
   assert.match(await runs('count'), /remote( +0){4} +1 +0 +0\n/);
   assert.equal(await runs('remove remote r1'), '');
   assert.match(await runs('retry remote r1'), /never started, or is no longer kept/);
+});
+
+test('the command that is advised for a restored copy starts no worker (slow)', async (t) => {
+  const folder = newFolder(t);
+  const machines = join(folder, 'shop.mjs');
+  await writeFile(machines, source);
+  const restored = {
+    clusterId: 'c',
+    partitions: 1,
+    time: new Date(0),
+    versions: [],
+    machines: ['workflows'],
+  };
+  const advice = singleText(restored, serveOptions('a', {}, { data: join(folder, 'then') }));
+  const advised = Array.from(
+    advice.matchAll(/ --(\w+) (\S+)/g),
+    ([, name = '', value]) => [name, value] as const,
+  );
+  const listen = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const flags = { ...Object.fromEntries(advised), machines, listen, http: '127.0.0.1:0' };
+  const server = await openServer(readServeOptions({ flags, environment: {} }), () => {});
+  try {
+    await using flows = openWorkflows(server.node);
+    const id = await flows.start('order', 2);
+    await assert.rejects(flows.result('order', id, { timeoutMs: 500 }), { code: 'WAIT_TIMEOUT' });
+    assert.partialDeepStrictEqual(await flows.list(), [{ status: 'ready' }]);
+  } finally {
+    await server.close();
+  }
 });

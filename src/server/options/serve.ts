@@ -80,6 +80,12 @@ export const serveOptionTable = {
     value: switched,
     help: 'for development: restart when that module, or one that it imports, is edited',
   },
+  worker: {
+    value: trueOrFalse,
+    help: 'work on the runs of the workflows that the module exports',
+    note: 'give false for a restored copy, whose steps and undos would take effect again',
+    otherwise: 'true',
+  },
   nodes: {
     value: nodeCount,
     help: 'nodes to run on this computer, each in a process of its own',

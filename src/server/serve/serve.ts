@@ -123,7 +123,7 @@ export async function openServer(
         });
   services?.onOpen?.();
   const stopWork =
-    options.machines === undefined
+    options.machines === undefined || options.worker === false
       ? undefined
       : await workFor(options.machines, node, observer).catch(async (error: unknown) => {
           await close();
