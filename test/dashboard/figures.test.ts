@@ -91,6 +91,11 @@ test('all is well only if all nodes report, all partitions have leaders, and not
     );
 });
 
+test('the verdict says how far a continuous backup is behind', () => {
+  assert.match(verdictText(overview({ backup: { ageMs: 3_000 } })), /backup is at most 3 s behind/);
+  assert.doesNotMatch(verdictText(overview({})), /backup/);
+});
+
 test('a node that is cut off does not claim that the cluster has no leaders', () => {
   const findings = [{ cause: 'wrong-secret', severity: 'critical', summary: 'the secret differs' }];
   const cluster = overview({ nodes: [{ report: {} }, {}, {}], partitions: [{}], findings });

@@ -10,7 +10,7 @@ import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { membersOf, opened, textsOf, write } from '../support/backups.ts';
+import { backedUp, membersOf, opened, textsOf, write } from '../support/backups.ts';
 import {
   type CounterCluster,
   type Counters,
@@ -27,6 +27,7 @@ import {
   nodeCluster,
   text,
 } from '../support/node-cluster.ts';
+import { nodeDisk } from '../support/node-disk.ts';
 
 /** Long ticks, because these tests let many seconds pass. */
 const pace = { tickMs: 100, electionTicks: 5 };
@@ -101,6 +102,25 @@ test('a backup is restored to a time, ships nothing while idle, and is complete 
     code: 'INVALID_OPTION',
     message: /before the first cut of the backup; choose 20/,
   });
+});
+
+test('the progress of a restore rises to 1, from a continuous backup and from a single one (slow)', async (t) => {
+  const store = memoryStore();
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
+  await write(cluster, 'x');
+  await cluster.run(2_000);
+  for (const from of [store, (await backedUp(t, cluster, 'a')).directory]) {
+    const shares: number[] = [];
+    const onProgress = (share: number): void => void shares.push(share);
+    const wal = nodeDisk().attach(systemClock);
+    await restoreBackup({ from, wal, nodeId: 'a', members: membersOf(cluster), onProgress });
+    assert.deepEqual(
+      shares,
+      shares.toSorted((a, b) => a - b),
+    );
+    assert.ok(shares.some((share) => share > 0 && share < 1));
+    assert.equal(shares.at(-1), 1);
+  }
 });
 
 test('a backup follows a lost leader, a split, a merge and an outage of its store without a gap (slow)', async () => {

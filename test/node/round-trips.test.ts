@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { sleep } from '../../src/base/sleep.ts';
+import { collected } from '../support/backups.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 const data = text('sixteen bytes...');
@@ -123,4 +125,34 @@ test('a node that closes has answered the writes that it has applied (slow)', as
     assert.equal(answerCount, writes.length);
   });
   await cluster.drive(closing);
+});
+
+test('the cut of a backup delays no write by more than two round trips (slow)', async () => {
+  const roundTripMs = 20;
+  await using cluster = await distantCluster(roundTripMs, 1);
+  const { time } = cluster;
+  /** A write begins every millisecond, so one meets the beginning of the pause. */
+  const longestMsDuring = async (work: Promise<unknown>): Promise<number> => {
+    const writes: Promise<number>[] = [];
+    const write = (): void => {
+      const beganMs = time.monotonicMs();
+      writes.push(
+        cluster
+          .node('a')
+          .replicate(1, 'put', data)
+          .then(() => time.monotonicMs() - beganMs),
+      );
+      timer = time.setTimer(1, write);
+    };
+    let timer = time.setTimer(0, write);
+    await cluster.drive(work);
+    timer.cancel();
+    return Math.max(...(await cluster.drive(Promise.all(writes))));
+  };
+  const usualMs = await longestMsDuring(sleep(time, 5 * roundTripMs));
+  for (const nodeId of ['a', 'b']) {
+    const delayMs = (await longestMsDuring(collected(cluster.node(nodeId).backup()))) - usualMs;
+    assert.ok(delayMs > 0, 'a write has met the pause');
+    assert.ok(delayMs <= 2 * roundTripMs, `a cut by ${nodeId} has delayed one by ${delayMs} ms`);
+  }
 });
