@@ -130,7 +130,7 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
 /** After a crash, acknowledged entries may lie beyond the stored commit index, and come later. */
 function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
   const { id, machine, versioning, applying, raft } = partition;
-  if (id === 0 || machine === undefined || versioning?.agenda.isBuiltIn) return false;
+  if (id === 0 || machine === undefined || versioning?.facts.isBuiltIn) return false;
   return applying.machineIndex > restoredIndex || raft.log.lastIndex > applying.lastApplied;
 }
 
@@ -146,7 +146,7 @@ export async function storeMachines(
 ): Promise<void> {
   const partitions = [...replicas.partitions.values()];
   const waiting = partitions
-    .filter(({ machine, versioning }) => instanceOf(machine) && !versioning?.agenda.isBuiltIn)
+    .filter(({ machine, versioning }) => instanceOf(machine) && !versioning?.facts.isBuiltIn)
     .filter((partition) => needsSnapshotAtStop(replicas, partition))
     .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
   const notes = new Map<Partition, StopNote>();

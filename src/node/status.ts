@@ -112,7 +112,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
 }
 
 function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersion'> {
-  const { version = 0, isPlain, isOnDemand, newestVersion } = partition.versioning?.agenda ?? {};
+  const { version = 0, isPlain, isOnDemand, newestVersion } = partition.versioning?.facts ?? {};
   const isShown =
     version > 0 && hasReplica(partition) && !(isPlain && (isOnDemand || newestVersion === 1));
   return isShown ? { machineVersion: version } : {};

@@ -50,7 +50,7 @@ export interface State {
   schedules?: Map<string, StoredSchedule>;
   /**
    * `era` and `skips` are absent until the first restore or recovery (`node/lost-values.ts`), as in
-   * the states of earlier releases.
+   * the states of earlier releases. `era` is the last epoch seen; snapshots store that name.
    */
   era?: number;
   /** Ascending, one per epoch: no change has a revision in `after + 1 … through`. */

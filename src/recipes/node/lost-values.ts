@@ -15,9 +15,9 @@ const microsecondsMax = 2 ** 52;
 
 /** Called before every command. */
 export function skipLostValues(state: State, { index, timestamp }: CommandEntry): void {
-  const era = Math.floor(index / epochEntries);
-  if (era <= (state.era ?? 0)) return;
-  state.era = era;
+  const epoch = Math.floor(index / epochEntries);
+  if (epoch <= (state.era ?? 0)) return;
+  state.era = epoch;
   const last = Math.max(state.lastToken, state.lastItemId, state.revision);
   // Two clusters from one backup share nothing but the time, and no counter gains a million per
   // second.

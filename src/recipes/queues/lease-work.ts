@@ -117,14 +117,14 @@ function startJobs<Value>(
   for (const fields of jobs) {
     // The worker may have given up meanwhile, or an earlier handler may have blocked the process.
     if (!work.lease.isHeld()) work.unstarted.push(fields[0]);
-    else void runJob(worker, work, new Attempt(work.lease, grant.jobToken, fields));
+    else void runJob(worker, work, new LeasedJob(work.lease, grant.jobToken, fields));
   }
 }
 
 async function runJob<Value>(
   worker: WorkerState<Value>,
   work: LeaseWork,
-  job: Attempt<Value>,
+  job: LeasedJob<Value>,
 ): Promise<void> {
   const { handler } = worker;
   const { id } = job;
@@ -137,14 +137,14 @@ async function runJob<Value>(
     work.failed.push([id, errorText(error)]);
     worker.report(error, job);
   }
-  Attempt.end(job);
+  LeasedJob.end(job);
   worker.runningCount -= 1;
   work.runningCount -= 1;
   noteChange(worker);
 }
 
 /** A class, because making an object with a getter of its own costs more than the rest of a job. */
-class Attempt<Value> implements RunningJob<Value> {
+class LeasedJob<Value> implements RunningJob<Value> {
   readonly id: number;
   readonly attempt: number;
   readonly value: Value;
@@ -160,7 +160,7 @@ class Attempt<Value> implements RunningJob<Value> {
     this.#lease = lease;
   }
 
-  static end(job: Attempt<unknown>): void {
+  static end(job: LeasedJob<unknown>): void {
     job.#isOver = true;
     job.#stopListening?.();
   }

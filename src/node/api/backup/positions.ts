@@ -135,7 +135,7 @@ function leadOf(api: Api, partition: Partition): Lead | undefined {
   const { commitIndex, lastIndex } = raft.log;
   const { voters, votersOutgoing } = raft.confState;
   const version = committedVersion(api, partition);
-  const machineVersion = partition.versioning?.agenda.version ?? 0;
+  const machineVersion = partition.versioning?.facts.version ?? 0;
   const place = { term: raft.currentTerm, commitIndex, lastIndex };
   return { ...place, version, machineVersion, voters, votersOutgoing };
 }

@@ -50,7 +50,7 @@ export async function watchServices(api: Api): Promise<void> {
 
 function isWatched({ cluster }: Api, partition: Partition | undefined): boolean {
   if (partition?.versioning === undefined || partition.stopped) return false;
-  const { journal, hasHealth, version } = partition.versioning.agenda;
+  const { journal, hasHealth, version } = partition.versioning.facts;
   return (
     (journal !== undefined || hasHealth === true) &&
     version > 0 &&
@@ -112,7 +112,7 @@ export function serviceReports(api: Api): ServiceReport[] {
       partitionId,
       index,
       machine: nameOf(api, partition),
-      version: partition.versioning?.agenda.version ?? 0,
+      version: partition.versioning?.facts.version ?? 0,
       stateBytes: troubles.stateBytes ?? stateBytesOf(api.replicas, partition),
     };
   });

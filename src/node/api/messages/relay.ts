@@ -42,7 +42,7 @@ import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts'
 
 /** Called when a leader has applied entries, among them the first one of its term. */
 export function relayMessages(api: Api, partition: Partition): void {
-  if (partition.versioning?.agenda.hasName !== true) return;
+  if (partition.versioning?.facts.hasName !== true) return;
   // Only a machine in this thread can tell at once.
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;

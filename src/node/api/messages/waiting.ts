@@ -89,7 +89,7 @@ export const messagesTopic: Topic<Question, void, Api> = {
     if (partition.applying.lastApplied < index)
       await readHere(replicas, partition, limits, rangeVersion);
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partitionId);
-    if (partition.versioning?.agenda.hasName !== true) return;
+    if (partition.versioning?.facts.hasName !== true) return;
     const relay = relayOf(api, partition);
     if (relay === undefined) throw partitionMoved(partitionId);
     await waited<true>(limits, (wait) => {

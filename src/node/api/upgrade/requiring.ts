@@ -17,10 +17,10 @@ export async function requireVersion(
   const { replicas } = api;
   const limits = limitsOf(replicas, checkedOptions(options));
   const { versioning } = partitionOf(replicas, partitionId);
-  const { newestVersion = Infinity } = versioning?.agenda ?? {};
+  const { newestVersion = Infinity } = versioning?.facts ?? {};
   if (!Number.isInteger(version) || version < 1 || version > newestVersion)
     throw badArgument('version', version);
-  const isReached = (): boolean => (versioning?.agenda.version ?? 0) >= version;
+  const isReached = (): boolean => (versioning?.facts.version ?? 0) >= version;
   if (isReached()) return;
   // After a restart, a replica may not have replayed the switch yet. This is the one linearizable
   // read that every node can make of every partition.

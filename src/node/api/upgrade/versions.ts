@@ -39,11 +39,11 @@ export async function machineVersions(
   return [...byName].flatMap(([machine, partitions]) => {
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
     const versions = versionsOf(found, machine, ids);
-    const isPlain = partitions.every(({ versioning }) => versioning?.agenda.isPlain);
-    const isOnDemand = partitions.every(({ versioning }) => versioning?.agenda.isOnDemand);
+    const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
+    const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
     const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
     if (isPlain && isSettled) return [];
-    const isBuiltIn = partitions.every(({ versioning }) => versioning?.agenda.isBuiltIn);
+    const isBuiltIn = partitions.every(({ versioning }) => versioning?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
 }

@@ -190,8 +190,8 @@ function append(
   const { time } = replicas;
   // Timers, schedules and keys that expire need the corrected time. Their machines keep a time of
   // their own, which does not go back.
-  const agenda = partition.versioning?.agenda;
-  const needsTime = systemType === systemTypes.service || (agenda !== undefined && !agenda.isPlain);
+  const facts = partition.versioning?.facts;
+  const needsTime = systemType === systemTypes.service || (facts !== undefined && !facts.isPlain);
   const count = payloads.length;
   let timestamp = needsTime ? time.hybrid.now(count) : risingTimestamp(time, count);
   for (const payload of payloads) payload.timestamp = timestamp++;

@@ -30,7 +30,7 @@ import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
-import { noteAgendaChanged } from '../service-steps/firing.ts';
+import { noteServiceChanged } from '../service-steps/firing.ts';
 import { noteSwitch, reviewVersion } from '../service-steps/own-version.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
@@ -307,7 +307,7 @@ function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex):
   applying.lastApplied = Math.max(applying.lastApplied, index);
   forgetPassedStop(replicas, partition);
   noteChanged(replicas, partition);
-  noteAgendaChanged(replicas, partition);
+  noteServiceChanged(replicas, partition);
   settleReads(partition);
   wakeFeeds(partition);
   settleMembershipWaits(replicas, partition);

@@ -40,7 +40,7 @@ export function missingMethods(machine: StateMachine | undefined): string {
  */
 export function missingForRanges({ machine, versioning }: Partition): string {
   const missing = missingMethods(machine);
-  if (missing !== '' || versioning?.agenda.canSplit !== false) return missing;
+  if (missing !== '' || versioning?.facts.canSplit !== false) return missing;
   return 'keyed, keys or split in the version that the partition runs';
 }
 

@@ -73,7 +73,7 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   let patientUntilMs: number | undefined;
   await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
-    const own = replicas.partitions.get(partitionId)?.versioning?.agenda;
+    const own = replicas.partitions.get(partitionId)?.versioning?.facts;
     if (own !== undefined && own.version > version) return true;
     const deadlineMs = nowMs(replicas) + electionMs / 4;
     const found = await survey(replicas, [partitionId], { deadlineMs });
@@ -99,7 +99,7 @@ async function obstaclesOnTrial(
   const own = plan.obstacles.filter(({ reason }) => reason === 'migration');
   const partition = replicas.partitions.get(partitionId);
   if (own.length > 0 || plan.version === 0 || partition === undefined) return own;
-  if (partition.versioning?.agenda.isBuiltIn) return own;
+  if (partition.versioning?.facts.isBuiltIn) return own;
   const found = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
   return found === undefined ? [] : planFirstSwitch(found, plan.nextVersion).obstacles;
 }

@@ -28,8 +28,7 @@ export const demandTopic: Topic<Demand, void, Replicas> = {
 
 export function isGated({ partitions }: Replicas, { partitionId, version }: Demand): boolean {
   return (
-    partitions.get(partitionId)?.versioning?.agenda.isBuiltIn === true &&
-    version > ungatedVersionMax
+    partitions.get(partitionId)?.versioning?.facts.isBuiltIn === true && version > ungatedVersionMax
   );
 }
 
@@ -62,7 +61,7 @@ function noteDemand({ partitions, node, settings }: Replicas, demand: Demand): v
 
 /** The latest version to which the leader may switch the partition now. */
 export function wantedVersionOf({ node }: Replicas, { versioning }: Partition): number {
-  if (!versioning?.agenda.isBuiltIn) return Infinity;
+  if (!versioning?.facts.isBuiltIn) return Infinity;
   const { version = 0, untilTick = 0 } = versioning.demand ?? {};
   return Math.max(ungatedVersionMax, node.tickCount < untilTick ? version : 0);
 }

@@ -14,7 +14,7 @@ import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './switching.ts';
 
 /** Called when a replica has applied entries, among them the first entry of each leader. */
-export function noteAgendaChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
+export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
   if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
   serviceSteps.changed.add(partition);
   owner.onServiceApplied(partition);

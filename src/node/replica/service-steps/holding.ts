@@ -20,20 +20,20 @@ async function tryHeld(replicas: Replicas): Promise<void> {
   replicas.serviceSteps.isTryingHeld = true;
   for (const partition of [...replicas.partitions.values()])
     if (replicas.node.state === 'running' && isDue(replicas, partition))
-      await tryMigration(replicas, partition, partition.versioning?.agenda.newestVersion ?? 0);
+      await tryMigration(replicas, partition, partition.versioning?.facts.newestVersion ?? 0);
   replicas.serviceSteps.isTryingHeld = false;
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
   const { versioning, raft, applying, stopped } = partition;
   if (versioning === undefined || stopped !== undefined || !hasReplica(partition)) return false;
-  const { agenda, trial } = versioning;
-  if (agenda.isBuiltIn || agenda.version === agenda.newestVersion) return false;
-  if (agenda.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
+  const { facts, trial } = versioning;
+  if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
+  if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
   // After a start, only a leader can tell that the state lacks no entries.
   if (raft.leader === undefined || termAt(raft.log, raft.log.commitIndex) !== raft.currentTerm)
     return false;
-  if (trial?.version !== agenda.newestVersion) return true;
+  if (trial?.version !== facts.newestVersion) return true;
   if (!isLongAgo(replicas, trial)) return false;
   // A hold may last for days, and a trial blocks the application. One that has passed is repeated
   // only if nobody notices it; the switch makes its own anyway.

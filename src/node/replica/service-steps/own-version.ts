@@ -38,16 +38,16 @@ export function reviewVersion(replicas: Replicas, partition: Partition): void {
 }
 
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
-  const known = partition.versioning?.agenda.version;
+  const known = partition.versioning?.facts.version;
   partition.versioning ??= {
-    agenda,
+    facts: agenda,
     switchIndex: 0,
     trial: undefined,
     trying: undefined,
     isBeginning: false,
     awaitedUntilTick: 0,
   };
-  partition.versioning.agenda = agenda;
+  partition.versioning.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
@@ -75,7 +75,7 @@ export function awaitsVersion(
   { machine, versioning }: Partition,
   { systemType, request }: Proposal,
 ): boolean {
-  if ((versioning?.agenda.version ?? 0) > 0 || machine?.agenda === undefined) return false;
+  if ((versioning?.facts.version ?? 0) > 0 || machine?.agenda === undefined) return false;
   if (systemType !== undefined && request === undefined) return false;
   if (versioning !== undefined) checkUpgraded(replicas.peers, 'services', { upTo: 'hold' });
   return true;
@@ -103,7 +103,7 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
   const { versioning, ranging, storage, raft } = partition;
   if (!hasReplica(partition) && (raft.log.lastIndex === 0 || ranging.applied.isEmptied))
     return undefined;
-  const { version = 0, oldestVersion = 0 } = versioning?.agenda ?? {};
+  const { version = 0, oldestVersion = 0 } = versioning?.facts ?? {};
   const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
   const isStored =
     changedIndex <= storage.baseIndex &&
@@ -119,5 +119,5 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
  */
 export function lacksFirstVersion(partition: Partition): boolean {
   if (partition.raft.log.lastIndex > 0 || hasReplica(partition)) return false;
-  return (partition.versioning?.agenda.oldestVersion ?? 1) > 1;
+  return (partition.versioning?.facts.oldestVersion ?? 1) > 1;
 }

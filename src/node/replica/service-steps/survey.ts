@@ -74,7 +74,7 @@ function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Part
 function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   const { id: partitionId, machine, versioning, raft } = partition;
   if (versioning === undefined && machine?.agenda !== undefined) return undefined;
-  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.agenda ?? {};
+  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.facts ?? {};
   const trial = versioning?.trial;
   // A failure counts until another trial has passed.
   const isValid = trial?.failure !== undefined || validTrial(replicas, partition) !== undefined;
@@ -89,7 +89,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
     partitionId,
     oldestVersion,
     newestVersion,
-    isBuiltIn: versioning?.agenda.isBuiltIn === true,
+    isBuiltIn: versioning?.facts.isBuiltIn === true,
     heldVersion: heldVersionOf(replicas, partition),
     neededVersion: neededVersionOf(replicas, partition),
     replica: hasReplica(partition) ? replica : undefined,

@@ -24,7 +24,7 @@ import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
   const { serviceSteps } = replicas;
   if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
-  const { oldestVersion, newestVersion } = partition.versioning?.agenda ?? {};
+  const { oldestVersion, newestVersion } = partition.versioning?.facts ?? {};
   // A machine with a single version leaves no choice.
   if (newestVersion !== undefined && oldestVersion === newestVersion)
     return void begin(replicas, partition, newestVersion);
@@ -53,7 +53,7 @@ export function tickSwitches(replicas: Replicas): void {
 function isBehind(replicas: Replicas, partition: Partition): boolean {
   const { raft, applying, versioning } = partition;
   if (versioning === undefined) return false;
-  const { version, newestVersion, isOnDemand } = versioning.agenda;
+  const { version, newestVersion, isOnDemand } = versioning.facts;
   if (version === newestVersion || !isLed(replicas, partition)) return false;
   if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
     return false;
@@ -114,7 +114,7 @@ function groupsOf(
 
 /** A new partition does not get ahead of the others, which would end their way back. */
 async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
-  const { isBuiltIn, oldestVersion } = group.first.versioning?.agenda ?? {};
+  const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
   const version =
     isBuiltIn || oldestVersion === group.version
       ? group.version
@@ -125,13 +125,13 @@ async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
 /** Never rejects: the next survey tries again. */
 async function begin(replicas: Replicas, partition: Partition, version: number): Promise<void> {
   const { versioning } = partition;
-  if (versioning?.agenda.version !== 0 || versioning.isBeginning) return;
+  if (versioning?.facts.version !== 0 || versioning.isBeginning) return;
   if (!isBehind(replicas, partition)) return;
   versioning.isBeginning = true;
   try {
     checkUpgraded(replicas.peers, 'services');
     const isUpgraded =
-      versioning.agenda.journal !== undefined && isAvailable(replicas.peers, 'journals');
+      versioning.facts.journal !== undefined && isAvailable(replicas.peers, 'journals');
     await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
   } catch (error) {
     replicas.serviceSteps.behind.add(partition);
@@ -146,7 +146,7 @@ async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
   const { first, partitions, version } = group;
   const failed = (partition: Partition) => (error: unknown) =>
     noteStepFailed(replicas, partition, error);
-  const { isBuiltIn } = first.versioning?.agenda ?? {};
+  const { isBuiltIn } = first.versioning?.facts ?? {};
   if (!isBuiltIn && !(await tryEverywhere(replicas, group).catch(failed(first)))) return;
   for (const partition of partitions)
     await trySwitch(replicas, partition, version).catch(failed(partition));

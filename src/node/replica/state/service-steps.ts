@@ -48,7 +48,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
 /** What a replica knows of the versions of its machine, without asking the machine. */
 export interface Versioning {
   /** As of the last entry or snapshot that could change the version. */
-  agenda: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
+  facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
   /** The last switch that was applied since the start, or 0. */
   switchIndex: LogIndex;
   /** The last trial of a migration that has ended. */
