@@ -18,7 +18,17 @@ const counters = {
 } as const;
 
 export const model: Model<KeyValueMachine, keyof typeof counters> = {
-  profiles: ['quick', 'moments', 'leases', 'idle', 'snapshots', 'ranges', 'elastic', 'images'],
+  profiles: [
+    'quick',
+    'moments',
+    'leases',
+    'idle',
+    'snapshots',
+    'ranges',
+    'elastic',
+    'images',
+    'everything',
+  ],
   counters,
   cluster: (random) => ({ partitions: 2 + random.below(4), clients: 4 }),
   begin(run) {

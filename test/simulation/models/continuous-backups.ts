@@ -25,7 +25,17 @@ type Run = ModelRun<keyof typeof counters>;
 const keepMs = 10_000;
 
 export const model: Model<KeyValueMachine, keyof typeof counters> = {
-  profiles: ['quick', 'swarm', 'moments', 'leases', 'idle', 'snapshots', 'ranges', 'elastic'],
+  profiles: [
+    'quick',
+    'swarm',
+    'moments',
+    'leases',
+    'idle',
+    'snapshots',
+    'ranges',
+    'elastic',
+    'everything',
+  ],
   counters,
   cluster: (random) => ({ partitions: 1 + random.below(4), clients: 3 }),
   begin(run) {
