@@ -191,6 +191,40 @@ test('commands from before the deployed version are not compared, and the list h
   await assert.rejects(checkDeployment({ from: deployed, to, backup: withKey }), /not encrypted/);
 });
 
+test('a backup in a version that from lacks is refused with advice for the check (slow)', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kommander-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const store = memoryStore();
+  const [old, later] = [
+    { shows, notes },
+    { shows: next({}), notes: nextNotes('CREATE INDEX i ON notes (text)') },
+  ];
+  await using cluster = await testCluster({ nodes: 1, machines: old, backup: { to: store } });
+  await cluster.node().service(shows).book({ show: 'lear', seats: 1 });
+  await cluster.node().service(notes).add('first');
+  while (cluster.node().status().backup?.newestCutMs === undefined) await cluster.advance(100);
+  await cluster.advance(2_000);
+  const at = new Date(cluster.timeMs);
+  const node = await cluster.restart('a', { machines: later });
+  await cluster.advance(5_000);
+  const single = join(directory, 'single');
+  await saveBackup(node.backup(), single);
+  for (const machine of ['shows', 'notes'] as const) {
+    const check = { from: old[machine], to: later[machine], machine };
+    for (const backup of [{ from: store }, single])
+      await assert.rejects(checkDeployment({ ...check, backup }), {
+        code: 'INVALID_OPTION',
+        message: /from lacks version 2, .*a newer from, .*backup.at .*before the switch$/,
+      });
+    await checkDeployment({ ...check, backup: { from: store, at } });
+  }
+  const alone = next({ previous: undefined });
+  await assert.rejects(
+    checkDeployment({ from: alone, to: alone, machine: 'shows', backup: { from: store, at } }),
+    /from lacks version 1, .*as previous$/,
+  );
+});
+
 const tally = (step: number) =>
   defineMachine({
     ...base,

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { encode } from '../../base/codec.ts';
-import { invalidOption } from '../../base/errors.ts';
+import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
 import { originalEntry } from '../../node/shared/formats/gaps.ts';
@@ -45,6 +45,7 @@ import {
   messagesType,
 } from '../../typed/service/messages/formats.ts';
 import { parsedFor } from '../../typed/service/messages/outbox.ts';
+import { sqlCall } from '../../typed/service/tables.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
 import {
   type Applied,
@@ -246,7 +247,7 @@ export function commandsIn(copy: SourceCopy, entries: readonly Entry[]): Committ
 }
 
 async function restoreBase(
-  { file }: Replay,
+  { file, from }: Replay,
   { copy, old }: Pick<Partition, 'copy' | 'old'>,
   pieces: AsyncIterable<Uint8Array>,
 ): Promise<void> {
@@ -254,7 +255,7 @@ async function restoreBase(
   let start = 0;
   for (const { name, byteLength } of copy.state?.parts ?? []) {
     if (name === machinePart)
-      await step(`at reading the state of partition ${copy.partitionId} with from`, () =>
+      await oldStep(from, `at reading the state of partition ${copy.partitionId}`, () =>
         restoreFrom(file, { start, byteLength }, old.machine),
       );
     start += byteLength;
@@ -275,14 +276,41 @@ async function restoreFrom(
   });
 }
 
+/**
+ * An operator's change of rows fits only the tables and values that it was planned for. So only the
+ * old code applies it, and the new code begins again from the corrected state.
+ */
 async function play(
   replay: Replay,
   partition: Partition,
   entries: readonly CommittedEntry[],
 ): Promise<void> {
+  let start = 0;
+  for (const [at, entry] of entries.entries()) {
+    if (callIn(entry)?.name !== sqlCall) continue;
+    await playCommands(replay, partition, entries.slice(start, at));
+    await applyOld(replay, partition, [entry]);
+    await partition.next?.close();
+    partition.next = undefined;
+    start = at + 1;
+  }
+  await playCommands(replay, partition, entries.slice(start));
+}
+
+function applyOld(
+  { from }: Replay,
+  { old, copy }: Partition,
+  entries: readonly CommittedEntry[],
+): Promise<Applied[]> {
+  return oldStep(from, `at the replay of partition ${copy.partitionId}`, () => old.apply(entries));
+}
+
+async function playCommands(
+  replay: Replay,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Promise<void> {
   const { old, copy } = partition;
-  const applyOld = (some: readonly CommittedEntry[]): Promise<Applied[]> =>
-    step(`at the replay of partition ${copy.partitionId} with from`, () => old.apply(some));
   let rest = entries;
   const isDue = ({ timestamp }: Place): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
@@ -290,7 +318,9 @@ async function play(
   for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
     const call = callIn(first);
     if (call !== undefined && (await versionOf(old)) === 0)
-      await applyOld([stepAt(first, { kind: 'begin', version: call.lastVersion })]);
+      await applyOld(replay, partition, [
+        stepAt(first, { kind: 'begin', version: call.lastVersion }),
+      ]);
     const isDeployed = (await versionOf(old)) === replay.from.newest.number;
     if (isDeployed && isDue(first)) {
       await migrate(replay, partition, first);
@@ -300,13 +330,13 @@ async function play(
         ? rest.findIndex(isDue)
         : rest.findIndex(({ type }) => type === serviceStepType) + 1;
       const count = end > 0 ? end : rest.length;
-      await applyOld(rest.slice(0, count));
+      await applyOld(replay, partition, rest.slice(0, count));
       rest = rest.slice(count);
     }
   }
   const { next } = partition;
   if (next === undefined || rest.length === 0) return;
-  const before = await applyOld(rest);
+  const before = await applyOld(replay, partition, rest);
   const sent: (CommittedEntry | Applied)[] = [];
   for (const entry of rest) sent.push(await translated(replay, entry));
   const after = await step(`at the replay of partition ${copy.partitionId} with to`, () =>
@@ -349,8 +379,16 @@ async function translated(
 ): Promise<CommittedEntry | Applied> {
   const relayed = entry.type === messagesType ? decodeMessageStep(entry.data) : undefined;
   if (relayed?.kind === 'batch') {
-    const messages = await Promise.all(relayed.messages.map((each) => parsedFor(to, each)));
     const lastVersion = to.newest.number;
+    // What the deployed version has held back for another version comes again in a later batch.
+    const held = { firstVersion: lastVersion + 1, inputs: undefined };
+    const messages = await Promise.all(
+      relayed.messages.map(async (each) =>
+        isMeant({ ...each, lastVersion: relayed.lastVersion }, from)
+          ? await parsedFor(to, each)
+          : { ...each, ...held },
+      ),
+    );
     return { ...entry, data: encodeMessageStep({ ...relayed, messages, lastVersion }) };
   }
   const call = callIn(entry);
@@ -421,7 +459,10 @@ function callIn(entry: CommittedEntry): Call | undefined {
 }
 
 /** Otherwise the deployed version has refused the call with MACHINE_VERSION. */
-function isMeant({ firstVersion, lastVersion }: Call, { newest }: Versions): boolean {
+function isMeant(
+  { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
+  { newest }: Versions,
+): boolean {
   return firstVersion <= newest.number && newest.number <= lastVersion;
 }
 
@@ -431,6 +472,24 @@ function stepAt(place: Place, serviceStep: ServiceStep): CommittedEntry {
 
 async function versionOf({ machine }: Recorder): Promise<number> {
   return must(await machine.agenda?.(), 'a typed machine has an agenda').version;
+}
+
+/** A step of `from`. The advice that a node gets for a missing version does not fit a check. */
+function oldStep<Result>(
+  from: Versions,
+  where: string,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  return step(`${where} with from`, work).catch((error: unknown) => {
+    const { cause } = error as Error;
+    const version = isKommanderError(cause, 'APPLY_FAILED') ? cause.details.version : undefined;
+    if (version === undefined || from.all.some(({ number }) => number === version)) throw error;
+    const advice =
+      version > from.newest.number
+        ? 'give a newer from, or an earlier backup, or as backup.at a time before the switch'
+        : 'give it that as previous';
+    throw invalidOption('from', `lacks version ${version}, which the backup needs; ${advice}`);
+  });
 }
 
 async function step<Result>(where: string, work: () => Promise<Result>): Promise<Result> {
