@@ -3,7 +3,7 @@
 // two, which begin again from what the store has.
 
 import { isKommanderError } from '../base/errors.ts';
-import { messageOf } from '../base/thrown.ts';
+import { errorCodeOf, messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, loadChain, otherCluster, tryAppend } from './chain.ts';
 import { type Cuts, cutIntervalMs, forgetKnown, newCuts, type TakenCut, takeNext } from './cuts.ts';
@@ -20,6 +20,8 @@ export interface Shipped {
   readonly currentMs: number | undefined;
   /** What keeps the backup from advancing. */
   readonly failure: string | undefined;
+  /** The failure will not pass by itself. */
+  readonly isRefused: boolean;
 }
 
 export interface Shipper {
@@ -36,7 +38,7 @@ interface Shipping {
   readonly cuts: Cuts;
   /** Undefined until it is loaded, and found to be this cluster's. */
   chain: Chain | undefined;
-  readonly failures: Map<'cut' | 'write', string>;
+  readonly failures: Map<'cut' | 'write', unknown>;
   /** The waits that end when anything has happened. */
   readonly sleepers: Set<() => void>;
   /** The next cut is taken at this time of the monotonic clock. */
@@ -62,11 +64,15 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
   };
   void keepCutting(shipping);
   void keepWriting(shipping);
-  const shipped = (): Shipped => ({
-    head: shipping.chain?.head,
-    currentMs: shipping.chain?.storedCut?.seenMs,
-    failure: shipping.failures.get('write') ?? shipping.failures.get('cut'),
-  });
+  const shipped = (): Shipped => {
+    const error = shipping.failures.get('write') ?? shipping.failures.get('cut');
+    return {
+      head: shipping.chain?.head,
+      currentMs: shipping.chain?.storedCut?.seenMs,
+      failure: error === undefined ? undefined : messageOf(error),
+      isRefused: isRefusal(error),
+    };
+  };
   return {
     shipped,
     async flush() {
@@ -208,8 +214,18 @@ function noteFailure(shipping: Shipping, work: 'cut' | 'write', error: unknown):
   const level = isKommanderError(error) && error.retryable ? 'warn' : 'error';
   if (!shipping.failures.has(work))
     shipping.origin.observe({ level, name: 'backup-waits', fields: { error } });
-  shipping.failures.set(work, messageOf(error));
+  shipping.failures.set(work, error);
   wake(shipping);
+}
+
+/** Whether only an operator can end a failure: the place, its key or its permissions are wrong. */
+function isRefusal(error: unknown): boolean {
+  if (!isKommanderError(error, 'BACKUP_STORE_FAILED'))
+    return ['WRONG_CLUSTER', 'INVALID_OPTION', 'BACKUP_CORRUPT'].includes(errorCodeOf(error) ?? '');
+  return (
+    error.details.status !== undefined ||
+    ['EACCES', 'EROFS', 'ENOTDIR'].includes(errorCodeOf(error.cause) ?? '')
+  );
 }
 
 function sleep({ origin, signal, sleepers }: Shipping, pauseMs: number): Promise<void> {

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { waitingLimits } from '../../src/backup/cuts.ts';
 import { recordLimits } from '../../src/backup/records.ts';
+import { KommanderError } from '../../src/base/errors.ts';
 import type { BackupOptions } from '../../src/index.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
@@ -346,6 +347,30 @@ test('another cluster, and a copy of this one, write nothing to the place of a b
   await cluster.run(3_000);
   assert.match(backupOf(cluster)?.failure ?? '', /continued by a copy of this cluster/);
   assert.deepEqual([...store.objects.keys()], names);
+});
+
+test('every node explains at once a refusal that will not pass, but not an outage (slow)', async () => {
+  const used = memoryStore();
+  await using first = await opened({ nodes: 1, settings: settingsFor(used) });
+  await first.run(2_000);
+  const failing = (error: Error) => memoryStore(() => assert.fail(error));
+  const details = { reason: 'denied', status: 403 };
+  for (const [store, expected] of [
+    [used, /has stopped.*a place of its own/],
+    [failing(new KommanderError('denied', { code: 'BACKUP_STORE_FAILED', details })), /denied/],
+    [failing(Object.assign(new Error('read-only'), { code: 'EROFS' })), /read-only/],
+    [failing(new Error('connection refused')), /^\[\]$/],
+  ] as const) {
+    await using cluster = await opened({ settings: settingsFor(store) });
+    await cluster.run(3_000);
+    for (const nodeId of cluster.nodeIds) {
+      const { findings } = await cluster.drive(cluster.node(nodeId).explain());
+      assert.match(
+        JSON.stringify(findings.filter(({ cause }) => cause === 'backup-behind')),
+        expected,
+      );
+    }
+  }
 });
 
 test('a check finds any damaged object, and the shipper replaces what is missing (slow)', async () => {

@@ -2,7 +2,7 @@
 // is loaded only for the option. Every node asks that leader once a second how far the backup is,
 // holds its logs from there (`holding.ts`), and so can tell when the backup stands still.
 
-import { list, optional, record, text, whole } from '../../../base/codec.ts';
+import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { BackupOptions } from '../../../ports/backup-store.ts';
@@ -107,6 +107,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
     ageMs: optional(whole),
     newestCutMs: optional(whole),
     failure: optional(text),
+    isRefused: flag,
     logs: optional(
       record<ShippedLogs>({
         sequence: whole,
@@ -119,7 +120,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
     const { nodeId } = api.settings;
     ledPartition(api.replicas, 0);
     const { continuous } = api.backups;
-    const { head, currentMs, failure } = continuous?.shipper?.shipped() ?? {};
+    const { head, currentMs, failure, isRefused = false } = continuous?.shipper?.shipped() ?? {};
     const lack = `node ${nodeId} leads partition 0 and must ship it, but lacks the option backup`;
     const indexes = new Map(head?.bases.map(({ partitionId, index }) => [partitionId, index]));
     // The next shipper compares the last entry with its own.
@@ -130,6 +131,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
       ageMs: currentMs === undefined ? undefined : Math.ceil(nowMs(api) - currentMs),
       newestCutMs: head?.spans.at(-1)?.throughMs,
       failure: continuous === undefined ? lack : failure && messageText(failure),
+      isRefused,
       logs:
         head === undefined || head.sequence === knownSequence
           ? undefined
@@ -152,5 +154,6 @@ export function backupStatus(api: Api): BackupStatus | undefined {
     ageMs: Math.round(nowMs(api) - currentMs),
     heldBytes: continuous.heldBytes,
     failure: (own ?? continuous).failure,
+    isRefused: (own ?? continuous.progress)?.isRefused ?? false,
   };
 }

@@ -6,13 +6,14 @@ import type { Finding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 
 export function backupFindings({ backup, own }: Facts): Finding[] {
-  if (backup === undefined || backup.ageMs < thresholds.backupAgeMs) return [];
-  const { to, ageMs, newestCutMs, failure, heldBytes } = backup;
+  if (backup === undefined) return [];
+  const { to, ageMs, newestCutMs, failure, isRefused, heldBytes } = backup;
+  if (!isRefused && ageMs < thresholds.backupAgeMs) return [];
   return [
     {
       cause: 'backup-behind',
       severity: 'warning',
-      summary: `the backup in ${to} may lack the writes of the last ${durationText(ageMs)}`,
+      summary: `the backup in ${to} ${isRefused ? 'has stopped, and ' : ''}may lack the writes of the last ${durationText(ageMs)}`,
       evidence: [
         failure ?? 'nothing has failed: snapshots or entries are still being uploaded',
         newestCutMs === undefined

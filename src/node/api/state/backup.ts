@@ -61,6 +61,7 @@ export interface Progress {
   readonly ageMs: number | undefined;
   readonly newestCutMs: number | undefined;
   readonly failure: string | undefined;
+  readonly isRefused: boolean;
   /** Undefined if the caller knows them, or the shipper does not yet. */
   readonly logs: ShippedLogs | undefined;
 }

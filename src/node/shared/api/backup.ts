@@ -17,4 +17,6 @@ export interface BackupStatus {
   readonly heldBytes: number;
   /** What keeps the backup from advancing. */
   readonly failure: string | undefined;
+  /** The failure will not pass by itself. */
+  readonly isRefused: boolean;
 }
