@@ -121,9 +121,10 @@ function runView(question: RunQuestion, run: RunSummary | RunDetails): TemplateR
   </article>`;
 }
 
-function detailsView({ input, result, steps }: RunDetails): TemplateResult {
+function detailsView({ input, result, steps, unreadSignals }: RunDetails): TemplateResult {
   const hiddenCount = steps.length - shownLimits.stepsMax;
   return html`${valueView('Input', input)}${valueView('Result', result)}
+    ${unreadSignals.length > 0 ? valueView('Unread signals', unreadSignals) : nothing}
     ${hiddenCount > 0 ? html`<small>${counted(hiddenCount, 'earlier step')} not shown</small>` : nothing}
     <ol class="steps" aria-label="Steps">${steps.slice(-shownLimits.stepsMax).map(stepView)}</ol>`;
 }

@@ -31,8 +31,10 @@ test('the page shows a failed run with its steps, and retries and cancels it', {
     });
     await flow.waitFor('shipped', { timeout: '14d' });
   });
+  await flows.start(checkout, { seats: 2 }, { id: markup });
+  await flows.signal(checkout, markup, 'shiped');
   flows.work([checkout]);
-  await assert.rejects(flows.run(checkout, { seats: 2 }, { id: markup }));
+  await assert.rejects(flows.result(checkout, markup));
 
   await using browser = await openBrowser();
   const page = await browser.newPage({ viewport: desktop });
@@ -53,6 +55,7 @@ test('the page shows a failed run with its steps, and retries and cancels it', {
   await shows(dialog, `declined ${markup}`);
   await press(dialog, 'Steps');
   await shows(dialog, '2 failed attempts');
+  await shows(dialog, 'Unread signals: ["shiped"]');
   await picture(page, 'run');
   isBroken = false;
   await act('Retry', 'The run goes on.');

@@ -45,6 +45,8 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
   };
 
   await flows.start('order', 2, { id: 'o1' });
+  for (const name of ['shiped', 'paid']) await runs(`signal order o1 ${name}`);
+  assert.match(await runs('show order o1'), /^unread signals +shiped, paid$/m);
   assert.equal(await runs('signal order o1 shipped {"id":"P4"}'), '');
   assert.deepEqual(await flows.result('order', 'o1'), { total: 6n, parcel: { id: 'P4' } });
   assert.match(await runs('show order o1'), /completed since.*price +step +done .* 6n\n/s);

@@ -132,6 +132,7 @@ function runText(run: RunDetails): string {
     ['started', timeText(run.startedAtMs)],
     ['input', valueText(run.input)],
     ...(run.status === 'completed' ? [['result', valueText(run.result)]] : []),
+    ...(run.unreadSignals.length > 0 ? [['unread signals', run.unreadSignals.join(', ')]] : []),
   ];
   const steps = run.steps.map((step) => [
     step.name,

@@ -54,6 +54,8 @@ export interface RunDetails extends RunSummary {
   readonly result?: unknown;
   /** A step is listed once its first attempt has ended. */
   readonly steps: readonly StepSummary[];
+  /** The names of the signals that no `waitFor` has taken, oldest first. */
+  readonly unreadSignals: readonly string[];
 }
 
 export type RunCounts = { readonly workflow: string } & Readonly<Record<RunStatus, number>>;
@@ -131,7 +133,13 @@ export function detailsOf(run: Run): RunDetails {
       error: error?.message ?? before?.error,
     });
   }
-  return { ...summaryOf(run), input: run.input, result: run.result, steps: [...steps.values()] };
+  return {
+    ...summaryOf(run),
+    input: run.input,
+    result: run.result,
+    steps: [...steps.values()],
+    unreadSignals: run.signals?.map(({ name }) => name) ?? [],
+  };
 }
 
 function targetOf({ kind, target, command, key }: Entry): string | undefined {
