@@ -33,6 +33,7 @@ import { addWalCommands } from './commands/wal.ts';
 import { addWatchCommand } from './commands/watch.ts';
 import { addCompletionCommand } from './completion/command.ts';
 import { configureHelp } from './help.ts';
+import { withQuotingHint } from './terminal/failure.ts';
 import { isAllJson, printError } from './terminal/output.ts';
 
 /** @param entryFile the script that was started, for commands that start it again */
@@ -112,7 +113,7 @@ function newProgram(): Command {
     .addHelpText('after', examples)
     .configureOutput({
       writeErr: (text) => {
-        if (!isAllJson(program)) printError(text);
+        if (!isAllJson(program)) printError(withQuotingHint(text));
       },
     })
     .exitOverride();

@@ -13,7 +13,7 @@ import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { serveOptions } from '../server/support.ts';
-import { runCommand } from '../support/command-line.ts';
+import { runCommand, startCommand } from '../support/command-line.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { freePorts } from '../support/ports.ts';
 import { faultyProxy, s3Bucket, s3Keys, serveHttp, simpleS3 } from '../support/s3-servers.ts';
@@ -138,6 +138,32 @@ test('the server and the commands take the key and the endpoint, and say how the
   const read = (more: object) => readServeOptions({ flags: { ...held, ...more }, environment: {} });
   assert.equal(read({ backupTo: bucket }).backupHeldBytesMax, 2 ** 31);
   assert.throws(() => read({}), /--backup-held-bytes-max has no effect without --backup-to/);
+});
+
+test('a refused command names the flag, and says how it has read a time', async (t) => {
+  const directory = await folder(t);
+  const to = join(directory, 'backup');
+  await using node = await openNode({ data: join(directory, 'now'), backup: { to }, logger() {} });
+  await until(() => node.status().backup?.newestCutMs !== undefined, 50);
+  const restore = ['restore', '--from', to, '--data', join(directory, 'then')];
+  const env = { TZ: 'Europe/Berlin' };
+  assert.match(
+    (await startCommand([...restore, '--at', '2020-01-01 04:06'], { env })).stderr,
+    /: --at is \S+, before the first cut.*\n--at is 2020-01-01 04:06:00 in Europe\/Berlin/,
+  );
+  const unquoted = [...restore, '--at', '2020-01-01', '04:06'];
+  for (const [words, message] of [
+    [[...restore, '--at', 'soon'], /: --at is "soon"/],
+    [[...restore, '--attempt', '0'], /: --attempt must/],
+    [['backup', 'list', '--from', 'ftp://x'], /: --from has/],
+    [['backup', 'check', '--from', 'ftp://x'], /: --from has/],
+    [unquoted, /too many arguments.*quotes/],
+    [[...unquoted, '--output', 'json'], /too many arguments.*quotes/],
+  ] as const) {
+    const { code, stderr } = await runCommand(words);
+    assert.match(stderr, message);
+    assert.equal(code, 2);
+  }
 });
 
 test('a restore says when its cut is long before the time that was asked for', () => {

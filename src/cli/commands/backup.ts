@@ -6,7 +6,7 @@ import { mkdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { developmentId } from '../../base/node-limits.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
@@ -63,7 +63,7 @@ export function addBackupCommands(program: Command): void {
     examples: { 'Look for gaps': 'kommander backup list --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
-    .action(runList);
+    .action(namingFlags(runList));
   const check = addCommand(backup, {
     name: 'check',
     summary: 'read all of a backup, and verify it',
@@ -71,7 +71,7 @@ export function addBackupCommands(program: Command): void {
     examples: { 'Check it every night': 'kommander backup check --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
-    .action(runCheck);
+    .action(namingFlags(runCheck));
 
   const restore = addCommand(program, {
     name: 'restore',
@@ -107,7 +107,22 @@ export function addBackupCommands(program: Command): void {
   });
   for (const command of [list, check]) apartFromCluster(command);
   for (const command of [list, check, restore]) addOptions(command, backupAccessTable);
-  restore.action(runRestore);
+  restore.action(namingFlags(runRestore));
+}
+
+/** The library's errors name its options. Those of this action name the flags of the same names. */
+function namingFlags<Flags>(
+  action: (flags: Flags, command: Command) => Promise<void>,
+): typeof action {
+  return (flags, command) =>
+    action(flags, command).catch((error: unknown) => {
+      if (
+        isKommanderError(error, 'INVALID_OPTION') &&
+        command.options.some((each) => each.name() === error.details.option)
+      )
+        error.message = error.message.replace(/^option /, '--');
+      throw error;
+    });
 }
 
 async function runBackup({ out }: BackupFlags, command: Command): Promise<void> {
@@ -244,7 +259,11 @@ async function runRestore(
       attempt: Number(attempt),
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
-  );
+  ).catch((error: unknown) => {
+    if (isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'at')
+      error.message = `${error.message}\n${understood}`.trimEnd();
+    throw error;
+  });
   show(
     command,
     { node: nodeId, ...restored, data, wal: name, members },

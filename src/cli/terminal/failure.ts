@@ -44,8 +44,16 @@ export function reportFailure(command: Command, error: unknown): number {
   return exitCodes.failed;
 }
 
+/** Completes a message of Commander. Surplus arguments are mostly the rest of a value. */
+export function withQuotingHint(message: string): string {
+  return message.replace(
+    /^(error: too many arguments.*)\./,
+    '$1; put a value with spaces in quotes',
+  );
+}
+
 function commanderFailure({ code, message }: CommanderError): KommanderError {
-  const problem = code === 'commander.help' ? 'a command is missing' : message;
+  const problem = code === 'commander.help' ? 'a command is missing' : withQuotingHint(message);
   return new FreeKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
     code: 'INVALID_OPTION',
   });
