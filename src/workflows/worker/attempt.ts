@@ -11,7 +11,7 @@ import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 const defaults = { attempts: 5, backoff: 1_000 } as const;
 const backoffMsMax = 3_600_000;
 
-export class Attempt {
+export class StepAttempt {
   readonly task: Task;
   readonly number: number;
   outcome: { readonly value: unknown } | { readonly error: unknown } | undefined;
@@ -32,7 +32,7 @@ export class Attempt {
     const { timeout } = task.options ?? {};
     const present = { task: task as Task | undefined, fail: this.#onMistake };
     let timer: Timer | undefined;
-    const end = (outcome: Attempt['outcome']): void => {
+    const end = (outcome: StepAttempt['outcome']): void => {
       if (this.outcome !== undefined) return;
       this.outcome = outcome;
       timer?.cancel();

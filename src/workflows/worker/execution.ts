@@ -9,7 +9,7 @@ import type { Save } from '../service/inputs.ts';
 import { type Change, isEnd, isFinal, limits, sizeOf, undoPrefix } from '../service/state.ts';
 import type { Claim, Tail } from '../service/views.ts';
 import { errorOf, problemOf, stored, valueLimits } from '../values.ts';
-import { Attempt } from './attempt.ts';
+import { StepAttempt } from './attempt.ts';
 import { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
@@ -29,8 +29,8 @@ export class Execution {
   /** When the last write was sent that the service has taken as a renewal. */
   confirmedMs = 0;
   readonly #host: Host;
-  readonly #running = new Set<Attempt>();
-  readonly #ended: Attempt[] = [];
+  readonly #running = new Set<StepAttempt>();
+  readonly #ended: StepAttempt[] = [];
   /** The changes that the function knows of, and the service does not. */
   #unsaved: Change[] = [];
   #unsavedSize = 0;
@@ -85,7 +85,7 @@ export class Execution {
       this.#plan();
       if (this.#unsaved.length === 0) this.#beginSteps();
       while (this.#ended.length > 0 && this.#unsavedSize < limits.batchSize) {
-        this.#noteEnd(this.#ended.shift() as Attempt);
+        this.#noteEnd(this.#ended.shift() as StepAttempt);
         await replay.advance();
         this.#plan();
       }
@@ -118,7 +118,7 @@ export class Execution {
     this.#unsavedSize += change.size;
   }
 
-  #noteEnd(attempt: Attempt): void {
+  #noteEnd(attempt: StepAttempt): void {
     const { replay } = this;
     const { task, outcome } = attempt;
     if (outcome && 'error' in outcome) this.#host.report(outcome.error, this.claim.run, task.name);
@@ -179,8 +179,10 @@ export class Execution {
     const { fresh, records } = this.replay;
     if (fresh.size === 0 || this.#host.isStopping || this.#isStale()) return;
     for (const task of fresh) {
-      const attempt = new Attempt(task, (records.get(task.name)?.failureCount ?? 0) + 1, (error) =>
-        this.replay.fail(error, task.name),
+      const attempt = new StepAttempt(
+        task,
+        (records.get(task.name)?.failureCount ?? 0) + 1,
+        (error) => this.replay.fail(error, task.name),
       );
       fresh.delete(task);
       this.#running.add(attempt);
