@@ -170,10 +170,14 @@ function isPlainName(name: string): boolean {
 
 /** The names of properties and commands that were read last, by a hash. */
 const knownNames: string[] = new Array<string>(256).fill('');
+const float = new DataView(new ArrayBuffer(8));
+/** What `toString` of a Buffer calls. It takes any bytes, so no Buffer is made for each value. */
+const { latin1Slice } = Buffer.prototype as {
+  latin1Slice: (this: Uint8Array, start: number, end: number) => string;
+};
 
 class Reader {
   readonly source: ByteReader;
-  #buffer: Buffer | undefined;
   #textCount = 0;
   #again: string | undefined;
 
@@ -208,7 +212,7 @@ class Reader {
   #ascii(length: number): string {
     const { source } = this;
     source.skip(length);
-    return this.#asBuffer().toString('latin1', source.at - length, source.at);
+    return latin1Slice.call(source.bytes, source.at - length, source.at);
   }
 
   #name(length: number): string {
@@ -229,15 +233,15 @@ class Reader {
   }
 
   #float(): number {
-    this.source.skip(8);
-    const number = this.#asBuffer().readDoubleLE(this.source.at - 8);
+    for (let at = 0; at < 8; at++) float.setUint8(at, this.source.uint8());
+    const number = float.getFloat64(0, true);
     if (Number.isFinite(number)) return number;
     throw new MalformedBytesError('a number is not finite');
   }
 
   #array(depth: number): unknown[] {
-    const items: unknown[] = [];
-    for (let count = this.source.uint8(); count > 0; count--) items.push(this.value(depth));
+    const items = new Array<unknown>(this.source.uint8());
+    for (let at = 0; at < items.length; at++) items[at] = this.value(depth);
     return items;
   }
 
@@ -249,11 +253,5 @@ class Reader {
       object[name] = this.value(depth);
     }
     return object;
-  }
-
-  #asBuffer(): Buffer {
-    const { bytes } = this.source;
-    this.#buffer ??= Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    return this.#buffer;
   }
 }
