@@ -88,7 +88,11 @@ function delayItems(world: World, delayOf: NonNullable<ModelParts<StateMachine>[
       const items = frame.items.filter((item) => {
         const delayMs = world.isOver ? 0 : delayOf(item, from, to);
         if (delayMs > 0 && delayMs < Infinity)
-          clock.setTimer(delayMs, () => void inner.send(to, lane, { ...frame, items: [item] }));
+          clock.setTimer(delayMs, () => {
+            // The node has sent the item in time, but the check of removed nodes would blame it.
+            if (world.seats.get(from)?.life?.isRemoved !== true)
+              inner.send(to, lane, { ...frame, items: [item] });
+          });
         return delayMs === 0;
       });
       return inner.send(to, lane, { ...frame, items });
