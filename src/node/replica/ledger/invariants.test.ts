@@ -7,7 +7,7 @@ import { type LedgerEntry, noCommands } from '../../shared/index.ts';
 import { countSession, type Ledger, newLedger } from '../state/ledger.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
 import { checkLedgerInvariants } from './invariants.ts';
-import { claim } from './judging.ts';
+import { claim, endClaim } from './judging.ts';
 
 const idOf = (session: string) => ({ session, sequence: 1, stamp: 2, fingerprint: 0 });
 const write = (session: string): LedgerEntry => ({
@@ -42,6 +42,15 @@ test('the invariants hold through a split, a merge and an expiry', () => {
   const expiry = { kind: 'expire', throughIndex: 5, throughStamp: 0 } as const;
   enter(source, expiry, { place: placeAt(6), results: [] });
   checkLedgerInvariants(source);
+});
+
+test("a deposed leader's claim for a ticket ends with any write of its session", () => {
+  const ledger = newLedger();
+  const terms = { ticketMs: 5, hash: 0, isKeyed: true };
+  claim(ledger, { kind: 'prepare', id: idOf('1.a.0'), ...terms, ...noCommands });
+  endClaim(ledger, write('1.a.0'));
+  assert.equal(ledger.opening.size, 0);
+  checkLedgerInvariants(ledger);
 });
 
 test('a broken invariant is named', () => {

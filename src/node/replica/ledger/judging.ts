@@ -138,9 +138,10 @@ export function claim(ledger: Ledger, entry: LedgerEntry): void {
 /** Notes that the entry is applied. */
 export function endClaim(ledger: Ledger, entry: LedgerEntry): void {
   if (isChange(entry)) ledger.claimed.delete(subjectOf(entry));
-  if (entry.kind === 'prepare') ledger.opening.delete(entry.id.session);
-  if ('id' in entry && ledger.arriving.delete(entry.id.session))
-    countSession(ledger, entry.id.session, -1);
+  if (!('id' in entry)) return;
+  // A deposed leader may have claimed the session for another kind of entry.
+  ledger.opening.delete(entry.id.session);
+  if (ledger.arriving.delete(entry.id.session)) countSession(ledger, entry.id.session, -1);
 }
 
 /**
