@@ -38,7 +38,7 @@ export interface Base extends Position {
   readonly partitionId: PartitionId;
   readonly rangeVersion: number;
   readonly content: BaseContent;
-  /** The version of a service's state, or an earlier one; 0 if it has none. */
+  /** The version of a service's state; 0 if it has none. */
   readonly machineVersion: number;
   /** What precedes the numbers of its pieces. */
   readonly name: string;

@@ -13,8 +13,6 @@ export interface Cut {
   readonly map: PartitionMap;
   /** The last entry of each partition of `map`, as a stored index. */
   readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
-  /** The version that each service's leader had applied. */
-  readonly machineVersions: ReadonlyMap<PartitionId, number>;
   /** Taken after the cut's moment. */
   readonly timestamp: Timestamp;
 }
@@ -35,6 +33,7 @@ export interface WantedBase {
 
 export interface HeldBase extends Position {
   readonly content: BaseContent;
+  readonly machineVersion: number;
   readonly pieces: () => AsyncIterable<{ readonly bytes: Uint8Array }>;
   /** Must be called exactly once. */
   readonly free: () => void;
@@ -49,7 +48,7 @@ export interface Origin {
   system(): Position;
   /** @returns `known` itself if nothing was committed since */
   takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;
-  /** @returns undefined if the partition no longer has that version of its range */
+  /** @returns undefined if the partition's range or version has changed meanwhile */
   hold(wanted: WantedBase, signal: AbortSignal): Promise<HeldBase | undefined>;
   /** Ends early if no node has the next entry any more. */
   entries(range: EntryRange, signal: AbortSignal): AsyncIterable<readonly Entry[]>;

@@ -91,7 +91,6 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
     partitionId,
     rangeVersion,
     index: Math.max(cutIndex, shippedIndex(chain, partitionId)),
-    machineVersion: cut.machineVersions.get(partitionId) ?? 0,
     mapVersion: cut.map.version,
     sequence: nextSequence(chain),
   });

@@ -15,13 +15,12 @@ interface WantedUpload extends WantedBase {
   readonly sequence: number;
   /** Of the cut for which it is wanted. */
   readonly mapVersion: number;
-  readonly machineVersion: number;
 }
 
 export interface Upload extends WantedUpload {
   /** Resolves when `state` has left `holding`. */
   readonly held: Promise<void>;
-  /** `gone`: the partition no longer has this version of its range. */
+  /** `gone`: the partition's range or version has changed meanwhile. */
   state: 'holding' | 'uploading' | 'stored' | 'gone' | 'failed';
   /** From `uploading` on. */
   base: Base | undefined;
@@ -58,7 +57,7 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
   uploads.unused.set(keyOf(wanted), upload);
   const run = async (): Promise<void> => {
     const { origin, objects } = uploads;
-    const { partitionId, rangeVersion, index, machineVersion } = wanted;
+    const { partitionId, rangeVersion, index } = wanted;
     const copy = await uploads.holding(() =>
       origin.hold({ partitionId, rangeVersion, index }, objects.signal),
     );
@@ -67,7 +66,7 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
     const { pieces: _, free, ...facts } = copy;
     const name = stateName(wanted.sequence, `p${partitionId}-${origin.unique()}`);
     const sizes = { pieceCount: 0, byteLength: 0 };
-    const base = { ...facts, partitionId, rangeVersion, machineVersion, name, ...sizes };
+    const base = { ...facts, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
     const stored = await uploads.sending(() => send(objects, base, copy)).finally(free);

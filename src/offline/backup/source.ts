@@ -31,7 +31,7 @@ export interface SourceCopy {
   readonly index: LogIndex;
   /** Not below the timestamp of any entry in the state. */
   readonly timestamp: Timestamp;
-  /** The version of a service's state, or an earlier one; 0 if it has none. */
+  /** The version of a service's state; 0 if it has none. */
   readonly machineVersion?: number;
   /** Undefined for a partition that has only its log. */
   readonly state: Pick<BackupState, 'machineIndex' | 'parts'> | undefined;

@@ -78,7 +78,6 @@ function stoodStill(before: Lead | undefined, after: Lead | undefined): boolean 
 /** @throws NO_LEADER, PARTITION_BUSY the leaders do not fit the map */
 function cutAt(api: Api, map: PartitionMap, leads: Leads): Cut {
   const indexes = new Map<PartitionId, LogIndex>();
-  const machineVersions = new Map<PartitionId, number>();
   for (const partitionId of [0, ...map.entries.keys()]) {
     const lead = leads.get(partitionId);
     if (lead === undefined) throw unled(partitionId);
@@ -86,9 +85,8 @@ function cutAt(api: Api, map: PartitionMap, leads: Leads): Cut {
     if (lead.version !== (entry?.rangeVersion ?? map.version))
       throw notCopied(partitionId, 'it is still being split, merged or moved');
     if (entry !== undefined) indexes.set(partitionId, lead.commitIndex);
-    if (lead.machineVersion > 0) machineVersions.set(partitionId, lead.machineVersion);
   }
-  return { map, indexes, machineVersions, timestamp: api.time.hybrid.now() };
+  return { map, indexes, timestamp: api.time.hybrid.now() };
 }
 
 export function indexIn({ indexes }: Cut, partitionId: PartitionId): LogIndex {

@@ -59,6 +59,8 @@ export interface WantedCopy extends VersionedRange {
   readonly holdsLog?: boolean;
 }
 
+export type CopyPlace = Pick<WantedCopy, 'partitionId' | 'index'>;
+
 /** The limits of one read or call. */
 export function stepLimits({ api, signal }: BackupWork): WaitLimits {
   return { ...limitsOf(api, {}), signal };
@@ -166,6 +168,23 @@ function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): L
   if (holdsLog === true) return applying.lastApplied;
   const changedIndex = Math.max(ranging.sinceIndex, versioning?.switchIndex ?? 0);
   return Math.max(index, changedIndex, raft.log.compactedIndex);
+}
+
+/**
+ * The version of a service's state at an applied index; 0 if it has none.
+ * @throws PARTITION_MOVED the replica may have had another version there than it has now
+ */
+export async function versionHere(api: Api, { partitionId, index }: CopyPlace): Promise<number> {
+  const partition = partitionOf(api.replicas, partitionId);
+  // `versioning` lags behind a machine in another thread, whose stand-in refuses if it is no service.
+  const agenda = await Promise.resolve(partition.machine?.agenda?.()).catch((error: unknown) => {
+    if (partition.versioning !== undefined) throw error;
+  });
+  if (agenda === undefined) return 0;
+  const { versioning, raft } = partition;
+  if (index < Math.max(versioning?.switchIndex ?? 0, raft.log.compactedIndex))
+    throw partitionMoved(partitionId);
+  return agenda.version;
 }
 
 async function* statePieces(

@@ -16,6 +16,7 @@ import type { Api } from '../state/context.ts';
 import { memberWithoutCuts, takeCut } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { type BackupWork, isOutdated } from './local-copies.ts';
+import { versionOn } from './remote-copies.ts';
 import { catchUp, holdOn } from './sources.ts';
 
 export function originOf(api: Api): Origin {
@@ -62,6 +63,10 @@ async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {
     await poll(api.peers, { deadlineMs: Infinity, signal }, () => !api.backups.isRunning);
   const copy = await holdOn(work, nodeId, wanted);
   const { index, term, timestamp, ...content } = copy.facts;
+  const machineVersion = await versionOn(work, nodeId, { partitionId, index }).catch((error) => {
+    copy.free();
+    throw error;
+  });
   const gaps = gapsOf(api.cluster.genesis.gaps, partitionId);
   return {
     index,
@@ -69,6 +74,7 @@ async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {
     timestamp,
     gaps,
     content,
+    machineVersion,
     pieces: () => copy.pieces(0),
     free: () => copy.free(),
   };

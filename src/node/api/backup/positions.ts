@@ -27,8 +27,6 @@ export interface Lead extends VoterSets {
    * it may be changing.
    */
   readonly version: number | undefined;
-  /** The applied version of a service; 0 for any other machine. */
-  readonly machineVersion: number;
 }
 
 export type Leads = ReadonlyMap<PartitionId, Lead>;
@@ -105,7 +103,6 @@ export const positionsTopic: Topic<number, readonly Position[], Api> = {
           commitIndex: whole,
           lastIndex: whole,
           version: optional(whole),
-          machineVersion: whole,
           voters: replicaIds,
           votersOutgoing: replicaIds,
         }),
@@ -135,9 +132,8 @@ function leadOf(api: Api, partition: Partition): Lead | undefined {
   const { commitIndex, lastIndex } = raft.log;
   const { voters, votersOutgoing } = raft.confState;
   const version = committedVersion(api, partition);
-  const machineVersion = partition.versioning?.facts.version ?? 0;
   const place = { term: raft.currentTerm, commitIndex, lastIndex };
-  return { ...place, version, machineVersion, voters, votersOutgoing };
+  return { ...place, version, voters, votersOutgoing };
 }
 
 function committedVersion({ cluster, replicas }: Api, partition: Partition): number | undefined {

@@ -26,11 +26,13 @@ import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.t
 import type { Api } from '../state/context.ts';
 import {
   type BackupWork,
+  type CopyPlace,
   catchUpHere,
   holdHere,
   notCopied,
   stepLimits,
   type VersionedRange,
+  versionHere,
   type WantedCopy,
 } from './local-copies.ts';
 
@@ -88,6 +90,11 @@ export async function holdThere(
     free();
     throw error;
   }
+}
+
+/** @throws PEER_UNAVAILABLE, and as `versionHere` */
+export function versionOn(work: BackupWork, nodeId: NodeId, request: CopyPlace): Promise<number> {
+  return ask(work, nodeId, { topic: versionTopic, request });
 }
 
 /** @returns the function that ends the hold */
@@ -191,6 +198,14 @@ const holdWithLogTopic: typeof holdTopic = {
   answer: (api, request, from) => holdTopic.answer(api, { ...request, holdsLog: true }, from),
 };
 
+const versionTopic: Topic<CopyPlace, number, Api> = {
+  name: 'backup-version',
+  isReadOnly: true,
+  request: record<CopyPlace>({ partitionId: whole, index: whole }),
+  response: whole,
+  answer: versionHere,
+};
+
 /** The response is undefined after the last piece. */
 const pieceTopic: Topic<HoldName & { readonly start: number }, CopyPiece | undefined, Api> = {
   name: 'backup-piece',
@@ -224,6 +239,7 @@ export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
   locateTopic,
   holdTopic,
   holdWithLogTopic,
+  versionTopic,
   pieceTopic,
   renewTopic,
   freeTopic,
