@@ -5,9 +5,14 @@
 //
 // A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync.
 
-/** If recent syncs take longer than this on average, they run in the thread pool. */
-const inlineSyncMsMax = 1;
-/** Weight of the last sync in that average. */
+/**
+ * Syncs run in the thread pool if even the quick ones among the recent take longer than the first
+ * limit, or their average exceeds the second. The average alone would keep a good disk in the pool,
+ * because it includes the waits for a core, and in the pool those for the event loop too.
+ */
+const quickMsMax = 1;
+const averageMsMax = 4;
+/** Weight of the last sync in an average. */
 const lastSyncWeight = 1 / 8;
 /** After so much time in calls, the event loop gets a turn. */
 const turnMsMax = 2;
@@ -15,7 +20,9 @@ const turnMsMax = 2;
 /** How long the calls on the files of one store take. */
 export interface DiskPace {
   /** The average of recent short syncs, each with the direct writes before it. */
-  syncMs: number;
+  averageMs: number;
+  /** Rises as the average does, but falls at once. */
+  quickMs: number;
   /**
    * The time for which calls have blocked the calling thread: in total, and in this turn of the
    * event loop.
@@ -32,7 +39,7 @@ export interface DiskCall {
 }
 
 export function newPace(): DiskPace {
-  return { syncMs: 0, blockedMs: 0, turnMs: undefined };
+  return { averageMs: 0, quickMs: 0, blockedMs: 0, turnMs: undefined };
 }
 
 /**
@@ -44,7 +51,8 @@ export function newPace(): DiskPace {
  */
 export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean): Promise<number> {
   const { inline } = call;
-  const isInline = inline !== undefined && pace.syncMs <= inlineSyncMsMax;
+  const isInline =
+    inline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
   if (isInline && isFirst) await new Promise(setImmediate);
   const startMs = performance.now();
   if (isInline) blocking(pace, inline);
@@ -53,7 +61,8 @@ export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean
 }
 
 export function noteShortSync(pace: DiskPace, tookMs: number): void {
-  pace.syncMs += (tookMs - pace.syncMs) * lastSyncWeight;
+  pace.averageMs += (tookMs - pace.averageMs) * lastSyncWeight;
+  pace.quickMs = Math.min(tookMs, pace.quickMs + (tookMs - pace.quickMs) * lastSyncWeight);
 }
 
 /** Whether this turn of the event loop may be blocked by another read. */

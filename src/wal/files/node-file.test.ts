@@ -47,7 +47,7 @@ test('appends of every size are read back, also through the page cache', { skip 
     const bytes = Buffer.alloc(byteLength, `write ${count};`);
     const cut = random.below(byteLength);
     // Half of them take the way of a slow disk.
-    disk.pace.syncMs = count % 2 === 0 ? 0 : 100;
+    disk.pace.averageMs = count % 2 === 0 ? 0 : 100;
     await file.write([bytes.subarray(0, cut), bytes.subarray(cut)], position);
     if (count % 3 === 0) await file.sync();
     assert.ok(bytes.equals(await file.read({ position, byteLength })), `write ${count}`);

@@ -63,10 +63,12 @@ async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {
     await poll(api.peers, { deadlineMs: Infinity, signal }, () => !api.backups.isRunning);
   const copy = await holdOn(work, nodeId, wanted);
   const { index, term, timestamp, ...content } = copy.facts;
-  const machineVersion = await versionOn(work, nodeId, { partitionId, index }).catch((error) => {
-    copy.free();
-    throw error;
-  });
+  const machineVersion = await versionOn(work, nodeId, { partitionId, index }).catch(
+    (error: unknown) => {
+      copy.free();
+      throw error;
+    },
+  );
   const gaps = gapsOf(api.cluster.genesis.gaps, partitionId);
   return {
     index,
