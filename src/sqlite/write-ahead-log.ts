@@ -22,6 +22,12 @@ import { damageError, isDamage, isFull } from './health.ts';
 export const walLimits = {
   /** A checkpoint begins when the log has grown by this much. */
   usualBytes: 8_388_608,
+  /**
+   * Under load it begins later, so that it copies a busy page once for many changes: after this
+   * many times the growth during the last checkpoint, but at most after `busyBytesMax`.
+   */
+  busyFactor: 16,
+  busyBytesMax: 33_554_432,
   /** Beyond this, it is reported if another program keeps the checkpoints from ending. */
   heldBytes: 67_108_864,
   /** Beyond this, entries wait for a checkpoint during which the log has doubled. */
@@ -45,7 +51,10 @@ const passesMax = 8;
 const fewPages = 512;
 
 /** The settings of every connection that writes to the log. */
-export function walSettings({ isKept, path }: Files): string[] {
+export function walSettings(
+  { isKept, path }: Files,
+  keptBytes: number = walLimits.usualBytes,
+): string[] {
   const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
   return [
     'PRAGMA busy_timeout = 1000',
@@ -53,7 +62,7 @@ export function walSettings({ isKept, path }: Files): string[] {
     `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
     // On macOS, a plain sync leaves the data in the cache of the disk.
     'PRAGMA fullfsync = ON',
-    `PRAGMA journal_size_limit = ${walLimits.usualBytes}`,
+    `PRAGMA journal_size_limit = ${keptBytes}`,
     'PRAGMA wal_autocheckpoint = 0',
     ...(isNew ? [shrinkable] : []),
   ];
@@ -72,12 +81,15 @@ export class WriteAheadLog {
   #reader: DatabaseSync | undefined;
   #lastTurn: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
+  /** The size to which a checkpoint cuts the log's file. */
+  #keptBytes: number = walLimits.usualBytes;
   #dueBytes: number = walLimits.usualBytes;
   /** The size of the log when the running checkpoint began; undefined while none has the turn. */
   #firstBytes: number | undefined;
   /** The log's file has no commit beyond this. */
   #committedBytes: number;
   #commitCount = 0;
+  #reviewedCommitCount = 0;
   #readingCount = 0;
   #isClosed = false;
   #areNamesSynced = false;
@@ -136,9 +148,11 @@ export class WriteAheadLog {
     if (isTooLong) this.#holdUntil(checkpointing);
   }
 
-  /** Tries again to shorten a log that has outlasted its checkpoint, even without commits. */
+  /** Shortens a log that has outlasted its checkpoint or its load, even without commits. */
   checkpointIfLong(): void {
-    if (this.#dueBytes > walLimits.usualBytes) void this.checkpoint();
+    if (this.#reviewedCommitCount === this.#commitCount) this.#keptBytes = walLimits.usualBytes;
+    this.#reviewedCommitCount = this.#commitCount;
+    if (this.#dueBytes > this.#keptBytes) void this.checkpoint();
   }
 
   /** Never rejects. What a full disk or a deleted log has prevented, a later checkpoint does. */
@@ -331,7 +345,9 @@ export class WriteAheadLog {
     this.#connection.check();
     this.#firstBytes = fstatSync(this.#log).size;
     try {
-      await this.#finishCheckpoint(await this.#copyBesideWrites());
+      const mayEnd = await this.#copyBesideWrites();
+      this.#keptBytes = keptBytesAfter(this.#files, fstatSync(this.#log).size - this.#firstBytes);
+      await this.#finishCheckpoint(mayEnd);
     } finally {
       this.#unpin();
       this.#firstBytes = undefined;
@@ -366,7 +382,7 @@ export class WriteAheadLog {
       const { busy, log, checkpointed } = await this.#copy(write, () => this.#holdUntil(hold));
       const { size } = fstatSync(this.#log);
       const isWhole = busy === 0 && log === checkpointed;
-      this.#dueBytes = walLimits.usualBytes + (size > walLimits.usualBytes ? size : 0);
+      this.#dueBytes = size > this.#keptBytes ? size + walLimits.usualBytes : this.#keptBytes;
       if (size <= walLimits.heldBytes) this.listener?.held(undefined);
       else if (!isWhole && !wasReading && this.#readingCount === 0) this.listener?.held(size);
       return isWhole;
@@ -381,7 +397,7 @@ export class WriteAheadLog {
     onTurn?: () => void,
   ): Promise<Record<'busy' | 'log' | 'checkpointed', number>> {
     const { disk, path } = this.#files;
-    const settings = walSettings(this.#files);
+    const settings = walSettings(this.#files, this.#keptBytes);
     const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...then];
     const begin = (): void => {
       this.#checkAttached();
@@ -429,6 +445,13 @@ export class WriteAheadLog {
     this.#connection.check();
     return result;
   }
+}
+
+function keptBytesAfter(files: Files, grownBytes: number): number {
+  const { usualBytes, busyFactor, busyBytesMax, freeBytesMin } = walLimits;
+  const wantedBytes = Math.min(busyFactor * grownBytes, busyBytesMax);
+  const isBusy = wantedBytes > usualBytes && files.isKept && freeBytesOf(files) >= freeBytesMin;
+  return isBusy ? wantedBytes : usualBytes;
 }
 
 function isAt(descriptor: number, path: string): boolean {

@@ -74,7 +74,7 @@ for (const hasReader of [false, true])
   });
 
 test('the write-ahead log stays within its bound, for which entries wait at last (slow)', async () => {
-  using _ = lowered(walLimits, { usualBytes: 100_000, bytesMax: 400_000 });
+  using _ = lowered(walLimits, { usualBytes: 100_000, busyBytesMax: 100_000, bytesMax: 400_000 });
   const directory = newDirectory();
   await using replica = sqliteReplica(machine, directory);
   for (let at = 0; at < 30; at++) {

@@ -1,0 +1,59 @@
+// The size to which a checkpoint cuts SQLite's write-ahead log.
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { Connection } from './connection.ts';
+import { inlineDisk } from './disk.ts';
+import type { Files } from './files.ts';
+import { WriteAheadLog, walLimits, walSettings } from './write-ahead-log.ts';
+
+const small = { usualBytes: 50_000, busyBytesMax: 200_000, freeBytesMin: 0 };
+
+/** A log after one checkpoint, during which `laterBytes` were written. */
+async function checkpointed(t: TestContext, laterBytes: number, limits = small) {
+  const usual = { ...walLimits };
+  Object.assign(walLimits, limits);
+  const directory = mkdtempSync(join(tmpdir(), 'kommander-log-'));
+  const later = laterBytes > 0 ? [laterBytes] : [];
+  const sync = async (): Promise<void> => later.splice(0).forEach(write);
+  const path = join(directory, 'state');
+  const files = { path, isKept: true, disk: { ...inlineDisk, sync } } as unknown as Files;
+  const connection = new Connection(path);
+  connection.raw.exec(
+    `${walSettings(files).join(';')}; PRAGMA journal_mode = WAL; CREATE TABLE t (a)`,
+  );
+  const log = new WriteAheadLog(files, connection);
+  function write(bytes: number): void {
+    connection.raw.exec(`INSERT INTO t VALUES (zeroblob(${bytes}))`);
+    log.noteCommit();
+  }
+  t.after(async () => {
+    await log.close();
+    Object.assign(walLimits, usual);
+    rmSync(directory, { recursive: true });
+  });
+  write(300_000);
+  const size = () => log.exclusively(async () => statSync(`${path}-wal`).size);
+  await log.checkpoint();
+  return { log, size };
+}
+
+test('a log that grows during its checkpoint stays longer, until the writes end', async (t) => {
+  const { log, size } = await checkpointed(t, 40_000);
+  log.checkpointIfLong();
+  assert.equal(await size(), small.busyBytesMax);
+  log.checkpointIfLong();
+  assert.equal(await size(), small.usualBytes);
+});
+
+test('a log without such load keeps its usual size', async (t) => {
+  assert.equal(await (await checkpointed(t, 0)).size(), small.usualBytes);
+});
+
+test('a log on a disk with little room keeps its usual size', async (t) => {
+  const { size } = await checkpointed(t, 40_000, { ...small, freeBytesMin: Infinity });
+  assert.equal(await size(), small.usualBytes);
+});
