@@ -9,7 +9,7 @@ import { sleep } from '../../src/base/sleep.ts';
 import { openSource } from '../../src/offline/backup/opening.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import { checkedContents } from '../../src/offline/backup/source.ts';
-import { commandsIn } from '../../src/testing/cluster/replay.ts';
+import { commandsIn } from '../../src/testing/cluster/traffic.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { decodeMessageStep, messagesType } from '../../src/typed/service/messages/formats.ts';
 import { membersOf } from '../support/backups.ts';

@@ -7,8 +7,9 @@ import { messageOf } from '../../base/thrown.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { MachineFactory } from '../../ports/state-machine.ts';
 import type { TestCluster, TestClusterOptions, TestNodeOptions } from './api.ts';
-import type { BackupCheck, ReplayReport } from './replay.ts';
+import type { ReplayReport } from './replay.ts';
 import { testCluster } from './test-cluster.ts';
+import type { BackupCheck } from './traffic.ts';
 
 type Defined = MachineFactory & { readonly definition: object };
 

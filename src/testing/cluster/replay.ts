@@ -11,40 +11,16 @@ import { must } from '../../base/assert.ts';
 import { encode } from '../../base/codec.ts';
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
-import { originalEntry } from '../../node/shared/formats/gaps.ts';
-import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
-import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
 import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
-import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
-import { keptAlive, millisecondsOf, openSource } from '../../offline/backup/opening.ts';
-import {
-  checkedContents,
-  type RestoreSource,
-  type SourceCopy,
-} from '../../offline/backup/source.ts';
-import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
-import type { Timestamp } from '../../ports/clock.ts';
+import { keptAlive } from '../../offline/backup/opening.ts';
+import type { SourceCopy } from '../../offline/backup/source.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
-import type { Entry } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { parsed } from '../../typed/commands/schema.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
-import { commandOf, isConsumerStep, keyOf, sameSince } from '../../typed/service/calls.ts';
-import {
-  type Call,
-  callType,
-  decodeCall,
-  encodeCall,
-  inputAt,
-} from '../../typed/service/formats.ts';
-import {
-  decodeMessageStep,
-  encodeMessageStep,
-  messagesType,
-} from '../../typed/service/messages/formats.ts';
-import { parsedFor } from '../../typed/service/messages/outbox.ts';
+import { commandOf, isConsumerStep } from '../../typed/service/calls.ts';
+import { inputAt } from '../../typed/service/formats.ts';
+import { messagesType } from '../../typed/service/messages/formats.ts';
 import { sqlCall } from '../../typed/service/tables.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
 import {
@@ -53,28 +29,8 @@ import {
   type Recorder,
   recorderOf,
 } from './recorded-outcomes.ts';
-
-/** The argument of `checkDeployment` for a replay. */
-export interface BackupCheck {
-  /** The machine that runs today, and the one to deploy. Both are results of `defineMachine`. */
-  readonly from: { readonly definition: object };
-  readonly to: { readonly definition: object };
-  /** Where the backup is, or options as for `restoreBackup`. It is only read. */
-  readonly backup:
-    | string
-    | (BackupAccess & {
-        readonly from: BackupLocation;
-        /** The replay ends here. Default: the newest cut. */
-        readonly at?: Date | string;
-        /**
-         * Commands are compared from here on, as far as a continuous backup reaches back. Default:
-         * 24 hours before the end.
-         */
-        readonly since?: Date | string;
-      });
-  /** The name of the machine in the option `machines`, if the backup has several. */
-  readonly machine?: string;
-}
+import { type BackupCheck, commandsIn, openTraffic } from './traffic.ts';
+import { callIn, isMeant, translated } from './translation.ts';
 
 export interface ReplayReport {
   /** From the first command that was compared to the cut. Some partitions may begin later. */
@@ -103,7 +59,6 @@ export interface ReplayDifference {
 }
 
 const listedMax = 100;
-const usualPeriodMs = 86_400_000;
 
 interface Replay {
   readonly from: Versions;
@@ -176,74 +131,6 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
     const times = { since: new Date(sinceMs), until: new Date(timeMs) };
     return { ...times, commandCount, differenceCount, differences };
   });
-}
-
-interface Traffic {
-  /** Of the machine's partitions only. */
-  readonly contents: AsyncIterable<HistoryContent>;
-  /** Of the last cut. */
-  readonly timestamp: Timestamp;
-  readonly timeMs: number;
-  readonly wantedSinceMs: number;
-}
-
-async function openTraffic({ backup, machine }: BackupCheck, from: Versions): Promise<Traffic> {
-  const { since, ...place } =
-    typeof backup === 'string' ? { from: backup, since: undefined } : backup;
-  const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
-  const { source, timeMs, history } = await openSource(place);
-  const nameIn = (map: PartitionMap, { partitionId }: { partitionId: number }): string =>
-    machineField(map, partitionId).machine ?? 'stateMachine';
-  const names = [...new Set(source.copies.slice(1).map((copy) => nameIn(source.map, copy)))];
-  const name = machine ?? (names.length === 1 ? names[0] : undefined);
-  if (name === undefined || !names.includes(name))
-    throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
-  if (givenMs !== undefined && history === undefined)
-    throw invalidOption('since', 'has no effect on a single backup, which has one time; omit it');
-  const sinceMs = givenMs ?? timeMs - usualPeriodMs;
-  if (sinceMs > timeMs) {
-    const end = new Date(timeMs).toISOString();
-    throw invalidOption(
-      'since',
-      `is after the cut of ${end}, where the replay ends; go back further`,
-    );
-  }
-  const times = { timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
-  if (history === undefined)
-    return { ...times, contents: contentsOf(source, (copy) => nameIn(source.map, copy) === name) };
-  const oldest = from.oldest.number;
-  const contents = historyContents(history, {
-    sinceMs,
-    // The deployed code may have dropped the version of an earlier snapshot.
-    takes: (base, { map }, isLast) =>
-      nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
-  });
-  return { ...times, contents };
-}
-
-async function* contentsOf(
-  source: RestoreSource,
-  isWanted: (copy: SourceCopy) => boolean,
-): AsyncGenerator<HistoryContent, undefined> {
-  for await (const content of checkedContents(source)) {
-    if (isWanted(content.copy)) yield content;
-    else if ('pieces' in content) for await (const _ of content.pieces ?? []);
-  }
-}
-
-/** What a node would give to the machine. */
-export function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
-  const { partitionId, gaps, state } = copy;
-  return entries
-    .map((entry) => originalEntry(gaps, entry))
-    .flatMap((entry) => {
-      if (!hasPayload(entry) || payloadType(entry) !== serviceStepType)
-        return applicationEntries(entry);
-      const { index, term } = entry;
-      return { ...decodePayload(entry), index, term, timestamp: payloadTimestamp(entry) };
-    })
-    .filter(({ index }) => index > (state?.machineIndex ?? 0))
-    .map((entry) => ({ ...entry, partitionId, restored: true }));
 }
 
 async function restoreBase(
@@ -372,48 +259,6 @@ async function migrate(replay: Replay, partition: Partition, place: Place): Prom
   );
 }
 
-/** The entry that the same call would make after the switch, or else why it would make none. */
-async function translated(
-  { from, to }: Replay,
-  entry: CommittedEntry,
-): Promise<CommittedEntry | Applied> {
-  const relayed = entry.type === messagesType ? decodeMessageStep(entry.data) : undefined;
-  if (relayed?.kind === 'batch') {
-    const lastVersion = to.newest.number;
-    // What the deployed version has held back for another version comes again in a later batch.
-    const held = { firstVersion: lastVersion + 1, inputs: undefined };
-    const messages = await Promise.all(
-      relayed.messages.map(async (each) =>
-        isMeant({ ...each, lastVersion: relayed.lastVersion }, from)
-          ? await parsedFor(to, each)
-          : { ...each, ...held },
-      ),
-    );
-    return { ...entry, data: encodeMessageStep({ ...relayed, messages, lastVersion }) };
-  }
-  const call = callIn(entry);
-  if (call === undefined) return entry;
-  if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
-  const { number, commands } = to.newest;
-  const { name } = call;
-  let { key } = call;
-  let input = inputAt(call, from.newest.number);
-  try {
-    const operation = commands.get(name);
-    if (operation === undefined && name !== '') throw new Error(`version ${number} lacks it`);
-    if (operation !== undefined) {
-      // The log has what the old schema has returned, which that schema may not take again.
-      if (sameSince(to, 'commands', name) > from.newest.number)
-        input = (await parsed(operation.options?.input, input)).value;
-      key = keyOf(operation, input);
-    }
-    const versions = { firstVersion: number, lastVersion: number };
-    return { ...entry, data: encodeCall({ name, key, ...versions, inputs: [input] }) };
-  } catch (error) {
-    return { outcome: { error: `the call is not valid: ${messageOf(error)}` }, firings: new Map() };
-  }
-}
-
 function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applied, Applied]): void {
   const { partitionId, index, timestamp } = entry;
   const note = (
@@ -447,23 +292,6 @@ function commandOrBytes(versions: Versions, entry: CommittedEntry): unknown {
     // Any program may have written the entry.
     return new Uint8Array(entry.data);
   }
-}
-
-/** The call of the application in an entry. The machine itself answers one that is malformed. */
-function callIn(entry: CommittedEntry): Call | undefined {
-  try {
-    return entry.type === callType && !isConsumerStep(entry) ? decodeCall(entry.data) : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Otherwise the deployed version has refused the call with MACHINE_VERSION. */
-function isMeant(
-  { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
-  { newest }: Versions,
-): boolean {
-  return firstVersion <= newest.number && newest.number <= lastVersion;
 }
 
 function stepAt(place: Place, serviceStep: ServiceStep): CommittedEntry {

@@ -12,7 +12,7 @@ import { singleSource } from '../../../src/offline/backup/single-source.ts';
 import { checkedContents, type RestoreSource } from '../../../src/offline/backup/source.ts';
 import { serviceStepCodec, serviceStepType } from '../../../src/ports/service-steps.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
-import { commandsIn } from '../../../src/testing/cluster/replay.ts';
+import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { snapshotDataOf } from '../../../src/testing/snapshot-bytes.ts';
 import type { Answer } from '../../../src/typed/instance.ts';

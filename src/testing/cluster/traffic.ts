@@ -1,0 +1,115 @@
+// Reads the states and commands of one machine from a backup, for `replay.ts`.
+
+import { invalidOption } from '../../base/errors.ts';
+import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
+import { originalEntry } from '../../node/shared/formats/gaps.ts';
+import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
+import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
+import { millisecondsOf, openSource } from '../../offline/backup/opening.ts';
+import {
+  checkedContents,
+  type RestoreSource,
+  type SourceCopy,
+} from '../../offline/backup/source.ts';
+import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import { serviceStepType } from '../../ports/service-steps.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import type { Entry } from '../../raft/types.ts';
+import type { Versions } from '../../typed/service/versions.ts';
+
+/** The argument of `checkDeployment` for a replay. */
+export interface BackupCheck {
+  /** The machine that runs today, and the one to deploy. Both are results of `defineMachine`. */
+  readonly from: { readonly definition: object };
+  readonly to: { readonly definition: object };
+  /** Where the backup is, or options as for `restoreBackup`. It is only read. */
+  readonly backup:
+    | string
+    | (BackupAccess & {
+        readonly from: BackupLocation;
+        /** The replay ends here. Default: the newest cut. */
+        readonly at?: Date | string;
+        /**
+         * Commands are compared from here on, as far as a continuous backup reaches back. Default:
+         * 24 hours before the end.
+         */
+        readonly since?: Date | string;
+      });
+  /** The name of the machine in the option `machines`, if the backup has several. */
+  readonly machine?: string;
+}
+
+const usualPeriodMs = 86_400_000;
+
+interface Traffic {
+  /** Of the machine's partitions only. */
+  readonly contents: AsyncIterable<HistoryContent>;
+  /** Of the last cut. */
+  readonly timestamp: Timestamp;
+  readonly timeMs: number;
+  readonly wantedSinceMs: number;
+}
+
+export async function openTraffic(
+  { backup, machine }: BackupCheck,
+  from: Versions,
+): Promise<Traffic> {
+  const { since, ...place } =
+    typeof backup === 'string' ? { from: backup, since: undefined } : backup;
+  const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
+  const { source, timeMs, history } = await openSource(place);
+  const nameIn = (map: PartitionMap, { partitionId }: { partitionId: number }): string =>
+    machineField(map, partitionId).machine ?? 'stateMachine';
+  const names = [...new Set(source.copies.slice(1).map((copy) => nameIn(source.map, copy)))];
+  const name = machine ?? (names.length === 1 ? names[0] : undefined);
+  if (name === undefined || !names.includes(name))
+    throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
+  if (givenMs !== undefined && history === undefined)
+    throw invalidOption('since', 'has no effect on a single backup, which has one time; omit it');
+  const sinceMs = givenMs ?? timeMs - usualPeriodMs;
+  if (sinceMs > timeMs) {
+    const end = new Date(timeMs).toISOString();
+    throw invalidOption(
+      'since',
+      `is after the cut of ${end}, where the replay ends; go back further`,
+    );
+  }
+  const times = { timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
+  if (history === undefined)
+    return { ...times, contents: contentsOf(source, (copy) => nameIn(source.map, copy) === name) };
+  const oldest = from.oldest.number;
+  const contents = historyContents(history, {
+    sinceMs,
+    // The deployed code may have dropped the version of an earlier snapshot.
+    takes: (base, { map }, isLast) =>
+      nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
+  });
+  return { ...times, contents };
+}
+
+async function* contentsOf(
+  source: RestoreSource,
+  isWanted: (copy: SourceCopy) => boolean,
+): AsyncGenerator<HistoryContent, undefined> {
+  for await (const content of checkedContents(source)) {
+    if (isWanted(content.copy)) yield content;
+    else if ('pieces' in content) for await (const _ of content.pieces ?? []);
+  }
+}
+
+/** What a node would give to the machine. */
+export function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
+  const { partitionId, gaps, state } = copy;
+  return entries
+    .map((entry) => originalEntry(gaps, entry))
+    .flatMap((entry) => {
+      if (!hasPayload(entry) || payloadType(entry) !== serviceStepType)
+        return applicationEntries(entry);
+      const { index, term } = entry;
+      return { ...decodePayload(entry), index, term, timestamp: payloadTimestamp(entry) };
+    })
+    .filter(({ index }) => index > (state?.machineIndex ?? 0))
+    .map((entry) => ({ ...entry, partitionId, restored: true }));
+}

@@ -1,0 +1,80 @@
+// Turns the logged calls and messages of the deployed version into those of the new version.
+
+import { messageOf } from '../../base/thrown.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import { parsed } from '../../typed/commands/schema.ts';
+import { isConsumerStep, keyOf, sameSince } from '../../typed/service/calls.ts';
+import {
+  type Call,
+  callType,
+  decodeCall,
+  encodeCall,
+  inputAt,
+} from '../../typed/service/formats.ts';
+import {
+  decodeMessageStep,
+  encodeMessageStep,
+  messagesType,
+} from '../../typed/service/messages/formats.ts';
+import { parsedFor } from '../../typed/service/messages/outbox.ts';
+import type { Versions } from '../../typed/service/versions.ts';
+import type { Applied } from './recorded-outcomes.ts';
+
+/** The entry that the same call would make after the switch, or else why it would make none. */
+export async function translated(
+  { from, to }: { readonly from: Versions; readonly to: Versions },
+  entry: CommittedEntry,
+): Promise<CommittedEntry | Applied> {
+  const relayed = entry.type === messagesType ? decodeMessageStep(entry.data) : undefined;
+  if (relayed?.kind === 'batch') {
+    const lastVersion = to.newest.number;
+    // What the deployed version has held back for another version comes again in a later batch.
+    const held = { firstVersion: lastVersion + 1, inputs: undefined };
+    const messages = await Promise.all(
+      relayed.messages.map(async (each) =>
+        isMeant({ ...each, lastVersion: relayed.lastVersion }, from)
+          ? await parsedFor(to, each)
+          : { ...each, ...held },
+      ),
+    );
+    return { ...entry, data: encodeMessageStep({ ...relayed, messages, lastVersion }) };
+  }
+  const call = callIn(entry);
+  if (call === undefined) return entry;
+  if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
+  const { number, commands } = to.newest;
+  const { name } = call;
+  let { key } = call;
+  let input = inputAt(call, from.newest.number);
+  try {
+    const operation = commands.get(name);
+    if (operation === undefined && name !== '') throw new Error(`version ${number} lacks it`);
+    if (operation !== undefined) {
+      // The log has what the old schema has returned, which that schema may not take again.
+      if (sameSince(to, 'commands', name) > from.newest.number)
+        input = (await parsed(operation.options?.input, input)).value;
+      key = keyOf(operation, input);
+    }
+    const versions = { firstVersion: number, lastVersion: number };
+    return { ...entry, data: encodeCall({ name, key, ...versions, inputs: [input] }) };
+  } catch (error) {
+    return { outcome: { error: `the call is not valid: ${messageOf(error)}` }, firings: new Map() };
+  }
+}
+
+/** The call of the application in an entry. The machine itself answers one that is malformed. */
+export function callIn(entry: CommittedEntry): Call | undefined {
+  try {
+    return entry.type === callType && !isConsumerStep(entry) ? decodeCall(entry.data) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Otherwise the deployed version has refused the call with MACHINE_VERSION. */
+export function isMeant(
+  { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
+  { newest }: Versions,
+): boolean {
+  return firstVersion <= newest.number && newest.number <= lastVersion;
+}
