@@ -215,12 +215,35 @@ test('a race ends the same way when another worker replays it', async () => {
   assert.deepEqual(winners, ['signal', 'signal']);
 });
 
+test('a wait can be awaited after its lost race, and waits that begin together share a signal', async () => {
+  const votes = defineWorkflow('votes', async (flow) => {
+    const first = flow.waitFor('vote');
+    await Promise.race([first, flow.step('remind', () => 0)]);
+    await flow.waitFor('count');
+    const next = (name: string) => flow.waitFor(name, { signal: 'vote' });
+    return [await first, ...(await Promise.all([next('second'), next('third')]))];
+  });
+  flows.work([votes]);
+  const id = await flows.start(votes);
+  await reached({ cluster, flows }, [votes, id], 'waiting');
+  for (const vote of [1, 2, 3]) await flows.signal(votes, id, 'vote', vote);
+  await flows.signal(votes, id, 'count');
+  assert.deepEqual(await flows.result(votes, id), [1, 2, 3]);
+});
+
 const later = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const mistakes: Record<string, readonly [RegExp, (flow: Flow) => Promise<unknown>]> = {
   'one name twice, even if caught': [
     /two steps or waits have the name "a"/,
     async (flow) => {
       for (const _ of [1, 2]) await flow.step('a', () => 1).catch(() => {});
+    },
+  ],
+  'a second wait for a signal after a lost race': [
+    /"b" waits for the signal "go", which the earlier wait "a" could still take/,
+    async (flow) => {
+      for (const name of ['a', 'b'])
+        await Promise.race([flow.waitFor(name, { signal: 'go' }), flow.step(`${name}!`, () => 1)]);
     },
   ],
   'a result that is not data': [

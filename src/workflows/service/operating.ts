@@ -71,7 +71,7 @@ export function signal(
   if (isEnd(run.status)) return context.refuse('RUN_ENDED');
   const { value, size: valueSize } = stored('the data of the signal', data);
   const size = sizeOf(name, valueSize);
-  // An earlier wait may be one that has lost a race, and whose end nobody awaits.
+  // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
   const wait = run.waits?.findLast(({ kind, target }) => kind === 'signal' && target === name);
   if (wait !== undefined) endWait(turn, run, wait, { state: 'done', value, size });
   else if (run.signals?.length === limits.signalsMax || run.size + size > limits.runSizeMax)

@@ -172,6 +172,7 @@ export class Replay {
         throw invalid(`"${name}" is inside the step "${outer.name}"; use flow only between steps`);
       this.#checkRoom(name);
       const task = make();
+      if (task.kind === 'signal' && !this.records.has(name)) this.#checkSoleWait(task);
       this.#names.add(name);
       this.#unasked.delete(name);
       return this.add(task);
@@ -201,6 +202,18 @@ export class Replay {
       throw invalid(
         `a run may have ${countMax} steps and waits, with ${limits.runSizeMax} bytes together; divide the work among several runs`,
       );
+  }
+
+  /**
+   * A wait that has lost a race stays open, and would take a signal that comes before the next wait
+   * begins. That is rare, so the pattern is refused in every run.
+   */
+  #checkSoleWait({ name, wait }: Task): void {
+    for (const { task, round } of this.open.values())
+      if (task.kind === 'signal' && task.wait?.target === wait?.target && round < this.#round)
+        throw invalid(
+          `"${name}" waits for the signal "${wait?.target}", which the earlier wait "${task.name}" could still take. After a race, await the earlier promise again, or use the option timeout instead; give parallel branches signals of their own`,
+        );
   }
 
   /** A step that has lost a race was awaited, and asked for in an earlier round. */
