@@ -104,8 +104,8 @@ async function closeAdapters(layers: Layers): Promise<void> {
   const outcomes = await Promise.allSettled([
     closeOf(layers.discovery),
     closeOf(layers.peers.transport),
-    closeStore(layers),
-    within(layers, closeStores(layers.settings.storeHome)),
+    // SQLite may block for seconds while it closes, which must not count against the log store.
+    within(layers, closeStores(layers.settings.storeHome)).finally(() => closeStore(layers)),
   ]);
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
 }
