@@ -40,7 +40,8 @@ const writeCount = numberOf('writes', values.writes, { min: 1, max: 10_000_000 }
 const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
 
 /** In multiples of a raw write, with 512 writes in flight. */
-const goals: Partial<Record<CaseName, number>> = inFlight === 512 ? { retried: 3, service: 2.5 } : {};
+const goals: Partial<Record<CaseName, number>> =
+  inFlight === 512 ? { retried: 3, service: 2.5 } : {};
 const warmUpRounds = 2;
 
 interface Put {

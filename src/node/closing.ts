@@ -104,8 +104,7 @@ async function closeAdapters(layers: Layers): Promise<void> {
   const outcomes = await Promise.allSettled([
     closeOf(layers.discovery),
     closeOf(layers.peers.transport),
-    // SQLite may block for seconds while it closes, which must not count against the log store.
-    within(layers, closeStores(layers.settings.storeHome)).finally(() => closeStore(layers)),
+    closeStorage(layers),
   ]);
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
 }
@@ -113,6 +112,15 @@ async function closeAdapters(layers: Layers): Promise<void> {
 /** Turns an exception of an adapter's `close` into a rejection. */
 async function closeOf(closable: { close(): Promise<void> }): Promise<void> {
   await closable.close();
+}
+
+/** SQLite may block for seconds while it closes, which must not count against the log store. */
+async function closeStorage(layers: Layers): Promise<void> {
+  try {
+    await within(layers, closeStores(layers.settings.storeHome));
+  } finally {
+    await closeStore(layers);
+  }
 }
 
 async function closeStore(layers: Layers): Promise<void> {

@@ -176,7 +176,7 @@ function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): L
  */
 export async function versionHere(api: Api, { partitionId, index }: CopyPlace): Promise<number> {
   const partition = partitionOf(api.replicas, partitionId);
-  // `versioning` lags behind a machine in another thread, whose stand-in refuses if it is no service.
+  // `versioning` lags behind a machine in another thread, which rejects if it is no service.
   const agenda = await Promise.resolve(partition.machine?.agenda?.()).catch((error: unknown) => {
     if (partition.versioning !== undefined) throw error;
   });
