@@ -137,12 +137,16 @@ async function checkStore(
   };
   await restore(undefined, completeMs);
   if (completeMs > 0 && spans.length > 1) run.count('spans');
+  // If most wall clocks jump, the nodes follow them, and so do the times of the cuts.
+  const isTrue =
+    !run.settings.hasClockFaults &&
+    run.clocksRightSinceMs === -Infinity &&
+    run.timeCorrectionCount === 0;
   for (const { fromMs, untilMs } of spans) {
     const stepMs = completeMs > 0 ? 700 : Infinity;
     // A wrong clock may make a span hours long.
     for (let ms = fromMs; ms <= Math.min(untilMs, fromMs + 30_000); ms += stepMs) {
       const trueMs = ms - run.wallMs() + run.nowMs();
-      const isTrue = !run.settings.hasClockFaults && run.clocksRightSinceMs === -Infinity;
       await restore(ms, isTrue ? trueMs - gapMsMin : 0);
     }
   }
