@@ -64,6 +64,8 @@ export const etcdCommand: ServerCommand = {
       ...['--listen-client-urls', client, '--advertise-client-urls', client],
       ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
       ...['--initial-cluster', `default=${peer}`],
+      // At the usual cost, a busy machine checks a password more slowly than a call may take.
+      ...['--bcrypt-cost', '4'],
     ];
   },
   async isUp(port) {
