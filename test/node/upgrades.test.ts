@@ -98,6 +98,15 @@ test('the status names the generation of each node, and who holds each feature b
   );
 });
 
+test('the status names every feature whose first use would end the way back', async () => {
+  await using cluster = await opened();
+  const { features } = await statusAt(cluster);
+  assert.deepEqual(
+    features.flatMap(({ name, endsWayBack }) => (endsWayBack ? name : [])),
+    ['roster', 'map', 'sessions', 'services', 'journals', 'skips', 'callers', 'queues', 'messages'],
+  );
+});
+
 test('only the use of a stored feature ends the way back, and restarts do not forget it (slow)', async () => {
   await using cluster = await opened({
     nodes: 4,

@@ -20,8 +20,10 @@ interface Feature {
    * then have it before its first use; other features concern only the two nodes that use them.
    */
   readonly stored?: {
-    /** Absent if what the feature writes does not last. */
+    /** Absent if what the feature writes does not last, or with `upgradesJournal`. */
     readonly isUsed?: (peers: Peers) => boolean;
+    /** A partition that uses the feature upgrades its journal, so `journals` shows the use. */
+    readonly upgradesJournal?: true;
     /**
      * Only a new cluster can begin to use the feature, so every node knows whether it is in use.
      */
@@ -100,16 +102,18 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'skipped entries',
     stored: { isUsed: ({ releases }) => releases.hasSkips },
   },
-  // A partition with such an entry upgrades its journal, which shows the use.
-  callers: { generation: 7, title: 'commands that know their caller', stored: {} },
+  callers: {
+    generation: 7,
+    title: 'commands that know their caller',
+    stored: { upgradesJournal: true },
+  },
   // Version 3 of the built-in machines, which only the recipes have.
   queues: {
     generation: 7,
     title: 'pausing and draining queues, cancelling and promoting jobs',
     stored: { isUsed: ({ releases }) => releases.hasGatedVersion },
   },
-  // A partition that receives one has upgraded its journal, which shows the use.
-  messages: { generation: 7, title: 'messages between keys', stored: {} },
+  messages: { generation: 7, title: 'messages between keys', stored: { upgradesJournal: true } },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
   cuts: { generation: 7, title: 'consistent and continuous backups' },
 };

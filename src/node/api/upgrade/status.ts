@@ -142,7 +142,8 @@ function featureStatus(api: Api, name: FeatureName): FeatureStatus {
   );
   const unused = isAvailable(peers, name) ? 'available' : 'heldBack';
   const state = isUsed ? 'inUse' : unused;
-  const endsWayBack = stored?.isSetAtGenesis ? state === 'inUse' : stored?.isUsed !== undefined;
+  const isLasting = stored?.isUsed !== undefined || stored?.upgradesJournal === true;
+  const endsWayBack = stored?.isSetAtGenesis ? isUsed : isLasting;
   return { name, title, generation, endsWayBack, state, heldBackBy };
 }
 

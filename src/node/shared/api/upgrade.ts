@@ -43,7 +43,10 @@ export interface FeatureStatus {
   readonly generation: number;
   /** Once the feature is used, earlier generations can no longer run in the cluster. */
   readonly endsWayBack: boolean;
-  /** Only a feature with `endsWayBack` is ever `inUse`. */
+  /**
+   * Only a feature with `endsWayBack` is ever `inUse`. The use of `callers` and `messages` shows as
+   * that of `journals`.
+   */
   readonly state: 'available' | 'inUse' | 'heldBack';
   readonly heldBackBy: readonly FeatureObstacle[];
 }
