@@ -4,7 +4,7 @@
 // which compress to about half. Expected: under 5 % of the rate. The restore needs three times its
 // size on the disk.
 //
-//   npm run bench -- backup [--seconds 10] [--rounds 3] [--writers 64] [--restore-mib 5000]
+//   npm run bench -- backup [--seconds 10] [--rounds 15] [--writers 64] [--restore-mib 5000]
 
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
@@ -23,7 +23,7 @@ import { median } from './support/statistics.ts';
 const { values } = parseArgs({
   options: {
     seconds: { type: 'string', default: '10' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '15' },
     writers: { type: 'string', default: '64' },
     'restore-mib': { type: 'string', default: '5000' },
   },
@@ -60,8 +60,10 @@ try {
     backedUp.push(await measureRate(true));
   }
   const [without = 0, withIt = 0] = [plain, backedUp].map((all) => median(all.map((r) => r.rate)));
-  const cost = (100 * (1 - withIt / without)).toFixed(1);
-  console.log(`writes/s: ${without.toFixed()} without, ${withIt.toFixed()} with: ${cost} % less`);
+  console.log(`writes/s: ${without.toFixed()} without, ${withIt.toFixed()} with`);
+  const costs = plain.map(({ rate }, round) => 100 * (1 - (backedUp[round]?.rate ?? 0) / rate));
+  const range = `${Math.min(...costs).toFixed()} to ${Math.max(...costs).toFixed()}`;
+  console.log(`cost: ${median(costs).toFixed(1)} % of the rate; in single rounds ${range} %`);
   const stored = median(backedUp.map((each) => each.storedShare)).toFixed(2);
   console.log(`bytes stored for a byte of a value: ${stored}`);
   console.log(`highest age: ${Math.max(...backedUp.map((each) => each.ageMsMax))} ms`);
@@ -93,6 +95,8 @@ async function measureRate(hasBackup: boolean): Promise<Round> {
   const node = must(nodes[0], 'there are three');
   const service = node.service(pairs);
   await service.put([0, ''], patience);
+  // Otherwise the elections would decide in which rounds the commands are forwarded.
+  for (const id of node.partitionIds()) await node.transferLeadership(id, node.nodeId);
   await sleep(2_000);
   let [count, ageMsMax] = [0, 0];
   const watch = setInterval(() => {
