@@ -1,10 +1,9 @@
 // `kommander serve FILE` with workflows, a worker that has only a client, and `kommander runs`.
 
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { singleText } from '../../src/cli/text/restore.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
@@ -76,31 +75,50 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
   assert.match(await runs('retry remote r1'), /never started, or is no longer kept/);
 });
 
-test('the command that is advised for a restored copy starts no worker (slow)', async (t) => {
+test('a restored copy gets no worker until it is to replace the cluster (slow)', async (t) => {
   const folder = newFolder(t);
-  const machines = join(folder, 'shop.mjs');
+  const [machines, from, data] = [
+    join(folder, 'shop.mjs'),
+    join(folder, 'b'),
+    join(folder, 'then'),
+  ];
   await writeFile(machines, source);
-  const restored = {
-    clusterId: 'c',
-    partitions: 1,
-    time: new Date(0),
-    versions: [],
-    machines: ['workflows'],
-  };
-  const advice = singleText(restored, serveOptions('a', {}, { data: join(folder, 'then') }));
-  const advised = Array.from(
-    advice.matchAll(/ --(\w+) (\S+)/g),
-    ([, name = '', value]) => [name, value] as const,
-  );
   const listen = `127.0.0.1:${(await freePorts(1))[0]}`;
-  const flags = { ...Object.fromEntries(advised), machines, listen, http: '127.0.0.1:0' };
-  const server = await openServer(readServeOptions({ flags, environment: {} }), () => {});
-  try {
-    await using flows = openWorkflows(server.node);
-    const id = await flows.start('order', 2);
-    await assert.rejects(flows.result('order', id, { timeoutMs: 500 }), { code: 'WAIT_TIMEOUT' });
-    assert.partialDeepStrictEqual(await flows.list(), [{ status: 'ready' }]);
-  } finally {
-    await server.close();
+  const events: string[] = [];
+  const serve = async (given: Record<string, string>) => {
+    const flags = { ...given, machines, listen, http: '127.0.0.1:0' };
+    const options = readServeOptions({ flags, environment: {} });
+    const server = await openServer(options, ({ name }) => events.push(name));
+    const flows = openWorkflows(server.node);
+    return {
+      flows,
+      url: server.http,
+      [Symbol.asyncDispose]: () => flows.close().then(() => server.close()),
+    };
+  };
+  const ship = async (flows: ReturnType<typeof openWorkflows>, id: string): Promise<void> => {
+    await flows.start('order', 2, { id });
+    await flows.signal('order', id, 'shipped', 'box');
+  };
+  {
+    await using original = await serve({ data: join(folder, 'now'), worker: 'false' });
+    await ship(original.flows, '1');
+    assert.equal((await runCommand(['backup', '--url', original.url, '--out', from])).code, 0);
   }
+  assert.equal((await runCommand(['restore', '--from', from, '--data', data])).code, 0);
+  {
+    await using copy = await serve({ data });
+    const result = copy.flows.result('order', '1', { timeoutMs: 500 });
+    await assert.rejects(result, { code: 'WAIT_TIMEOUT' });
+    assert.partialDeepStrictEqual(await copy.flows.list(), [{ status: 'ready' }]);
+  }
+  {
+    await using asked = await serve({ data, worker: 'true' });
+    assert.deepEqual(await asked.flows.result('order', '1'), { total: 6n, parcel: 'box' });
+  }
+  await rm(join(data, 'restored-copy.txt'));
+  await using successor = await serve({ data });
+  await ship(successor.flows, '2');
+  assert.deepEqual(await successor.flows.result('order', '2'), { total: 6n, parcel: 'box' });
+  assert.equal(events.filter((name) => name === 'restored-copy').length, 1);
 });

@@ -17,6 +17,7 @@ import { memberItems } from '../../server/options/discovery.ts';
 import { usualListen } from '../../server/options/machines.ts';
 import { readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
 import { variableOf } from '../../server/options/table.ts';
+import { markAsCopy } from '../../server/serve/restored-copy.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { addClusterCommand, addCommand, addOptions, apartFromCluster } from '../command.ts';
 import type { HttpReply } from '../remote/http-client.ts';
@@ -264,6 +265,7 @@ async function runRestore(
       error.message = `${error.message}\n${understood}`.trimEnd();
     throw error;
   });
+  if (isSingle && data !== undefined) await markAsCopy(data);
   show(
     command,
     { node: nodeId, ...restored, data, wal: name, members },

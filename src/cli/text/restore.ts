@@ -31,7 +31,7 @@ export function singleText(restored: RestoreResult, options: ServeOptions): stri
     return `${head}start it with\n  kommander serve --node-id ${nodeId} --data ${data} --partitions ${partitions} --members ${memberItems(members).join()}\n`;
   return (
     `${head}to look into it, serve a file that exports ${machines.join(', ')}, at a free port:\n` +
-    `  kommander serve FILE --worker false --data ${data} --http 127.0.0.1:7104\n` +
+    `  kommander serve FILE --data ${data} --http 127.0.0.1:7104\n` +
     `or give openNode these machines, and data: ${JSON.stringify(data)}; start no worker, which would repeat real work\n`
   );
 }

@@ -83,8 +83,8 @@ export const serveOptionTable = {
   worker: {
     value: trueOrFalse,
     help: 'work on the runs of the workflows that the module exports',
-    note: 'give false for a restored copy, whose steps and undos would take effect again',
-    otherwise: 'true',
+    note: 'give false when you practise a restore, or steps and undos take effect again',
+    otherwise: 'true, but false for a single node from kommander restore',
   },
   nodes: {
     value: nodeCount,

@@ -122,13 +122,10 @@ export async function openServer(
           givenFor: () => ({}),
         });
   services?.onOpen?.();
-  const stopWork =
-    options.machines === undefined || options.worker === false
-      ? undefined
-      : await workFor(options.machines, node, observer).catch(async (error: unknown) => {
-          await close();
-          throw error;
-        });
+  const stopWork = await workFor(options, node, observer).catch(async (error: unknown) => {
+    await close();
+    throw error;
+  });
   const closeAll = stopWork === undefined ? close : () => stopWork().then(close);
   return { node, http: api.endpoint, log, removed: removal.promise, close: closeAll };
 }

@@ -8,6 +8,8 @@ import { errorCodeOf, stackOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { KommanderNode, MachineFactory, Observer } from '../../index.ts';
 import type { Workflow } from '../../workflows/index.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import { copyAdvice, isCopy } from './restored-copy.ts';
 
 /** What the server looks at of a result of `defineMachine`. */
 export interface DefinedMachine extends MachineFactory {
@@ -72,12 +74,17 @@ async function withWorkflows(
  * @returns what stops it
  */
 export async function workFor(
-  file: string,
+  { machines: file, worker, data }: ServeOptions,
   node: KommanderNode,
   observer: Observer,
 ): Promise<(() => Promise<void>) | undefined> {
+  if (file === undefined || worker === false) return undefined;
   const all = workflowsIn((await import(pathToFileURL(resolve(file)).href)) as object);
   if (all.length === 0) return undefined;
+  if (worker === undefined && isCopy(data)) {
+    observer({ level: 'warn', name: 'restored-copy', fields: { advice: copyAdvice } });
+    return undefined;
+  }
   const workflows = (await import('../../workflows/index.ts')).openWorkflows(node);
   workflows.work(all, {
     onError: (error, run) =>
