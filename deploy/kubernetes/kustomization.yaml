@@ -10,7 +10,7 @@ resources:
 images:
   - name: kommander
     newName: registry.example.com/kommander # where you have pushed the image
-    newTag: 0.4.0
+    newTag: 0.5.0
 configMapGenerator:
   - name: kommander-profiles # for `kubectl exec … kommander status`
     files: [profiles.json]

@@ -2,13 +2,13 @@
 // test compares the two.
 
 /** As in package.json. */
-export const releaseVersion = '0.4.0';
+export const releaseVersion = '0.5.0';
 
 /**
  * Counts the releases that have brought features. Raise it with a new row in
  * `node/peers/features.ts`.
  */
-export const ownGeneration = 7;
+export const ownGeneration = 8;
 
 /** Versions of the protocol between nodes that this release supports, inclusive. */
 export const protocolVersionMin = 1;
