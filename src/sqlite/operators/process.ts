@@ -1,11 +1,9 @@
-// Runs the statements of operators in processes of their own. A thread would not do: node:sqlite
-// cannot interrupt a statement, and a thread cannot be ended within one.
+// Runs the statements of operators in processes of their own, which can be ended.
 
-import { type ChildProcess, spawn } from 'node:child_process';
-import { sizeText } from '../../base/wording.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Selection, SqlRows } from '../../typed/service/tables.ts';
+import { ProcessFailure, SqlProcess } from '../processes/sql-process.ts';
 import { refusal, tooLate } from './statements.ts';
 
 export const processLimits = {
@@ -26,20 +24,7 @@ export interface Job extends Selection {
 
 const checkMs = 100;
 
-/** It ends the process, even within a statement, if the node is gone or the memory is spent. */
-const watchdog = `
-  const { workerData: [parent, bytesMax] } = require('node:worker_threads');
-  const cell = new Int32Array(new SharedArrayBuffer(4));
-  while (process.ppid === parent && process.memoryUsage.rss() <= bytesMax) Atomics.wait(cell, 0, 0, 50);
-  process.kill(process.pid, 'SIGKILL');`;
-
-/** The program is a text, so that it needs no file of its own in a bundle. */
 const program = `
-  const { DatabaseSync } = require('node:sqlite');
-  const { Worker } = require('node:worker_threads');
-  const workerData = process.argv.slice(1).map(Number);
-  new Worker(${JSON.stringify(watchdog)}, { eval: true, execArgv: [], workerData });
-  process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
   const bytesOf = (view) => Buffer.from(view.buffer, view.byteOffset, view.byteLength);
   const cellOf = (value) => {
     if (typeof value === 'bigint')
@@ -75,21 +60,21 @@ const program = `
     // This use of the statement keeps it from the garbage collector.
     return { columns: statement.columns().map(({ name }) => name), lines: lines.subarray(0, end) };
   }
-  process.on('message', (job) => {
-    let database, answer;
+  function answer(job) {
+    let database;
     try {
       database = new DatabaseSync(job.path ?? ':memory:', { readOnly: job.path !== undefined });
-      answer = run(database, job);
+      return run(database, job);
     } catch (error) {
-      answer = { problem: String(error.message) };
+      return { problem: String(error.message) };
+    } finally {
+      database?.close();
     }
-    database?.close();
-    process.send(answer);
-  });`;
+  }`;
 
 type Answer = SqlRows | { readonly problem: string } | { readonly isTooLong: true };
 
-let idle: { readonly child: ChildProcess; readonly timer: Timer } | undefined;
+let idle: { readonly child: SqlProcess; readonly timer: Timer } | undefined;
 let runningCount = 0;
 
 /**
@@ -100,18 +85,19 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   if (job.timeoutMs <= 0) throw tooLate();
   if (runningCount >= processLimits.countMax)
     throw refusal(`a node runs ${processLimits.countMax} statements already; try again later`);
-  const child = takeProcess();
   runningCount += 1;
   let answer: Answer;
   try {
+    const child = takeProcess();
     answer = await answerOf(child, job, check);
+    keepProcess(child);
   } catch (error) {
-    child.kill('SIGKILL');
-    throw error;
+    throw error instanceof ProcessFailure
+      ? refusal(`the statement has no answer: ${error.message}`)
+      : error;
   } finally {
     runningCount -= 1;
   }
-  keepProcess(child);
   if ('lines' in answer) return answer;
   throw refusal(
     'problem' in answer
@@ -120,8 +106,8 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   );
 }
 
-function answerOf(child: ChildProcess, job: Job, check: () => void): Promise<Answer> {
-  const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+function answerOf(child: SqlProcess, job: Job, check: () => void): Promise<Answer> {
+  const stop = new AbortController();
   const deadlineMs = systemClock.monotonicMs() + job.timeoutMs;
   const watch = (): void => {
     timer = systemClock.setTimer(checkMs, watch);
@@ -129,57 +115,26 @@ function answerOf(child: ChildProcess, job: Job, check: () => void): Promise<Ans
       check();
       if (systemClock.monotonicMs() >= deadlineMs) throw tooLate();
     } catch (error) {
-      reject(error);
+      stop.abort(error);
     }
   };
   let timer = systemClock.setTimer(checkMs, watch);
-  const ended = (): void =>
-    reject(
-      refusal(
-        `the statement's process has ended, most likely because it needed more than ${sizeText(processLimits.residentBytesMax)} of memory`,
-      ),
-    );
-  const failed = ({ message }: Error): void =>
-    reject(refusal(`the node cannot run a process for the statement: ${message}`));
-  child.once('message', resolve).once('exit', ended).once('error', failed);
-  // If the process could not be started, the error follows.
-  if (child.connected) child.send(job, () => {});
-  return promise.finally(() => {
-    timer.cancel();
-    child.off('message', resolve).off('exit', ended).off('error', failed);
-  });
+  return child.ask<Answer>(job, stop.signal).finally(() => timer.cancel());
 }
 
-function takeProcess(): ChildProcess {
+function takeProcess(): SqlProcess {
   const waiting = idle;
   idle = undefined;
   waiting?.timer.cancel();
-  if (waiting?.child.connected) {
-    waiting.child.channel?.ref();
-    return waiting.child;
-  }
-  // In these, the path would start something else, such as the application itself.
-  const { bun, deno } = process.versions;
-  if ((bun ?? deno) !== undefined || process.getBuiltinModule('node:sea').isSea())
-    throw refusal('only a node that the program `node` runs can answer SQL');
-  const limits = [process.pid, processLimits.residentBytesMax].map(String);
-  const child = spawn(process.execPath, ['--eval', program, ...limits], {
-    // It gets neither the secrets of the node, nor the options that load its tools.
-    env: { LD_LIBRARY_PATH: process.env.LD_LIBRARY_PATH, ELECTRON_RUN_AS_NODE: '1' },
-    stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-    serialization: 'advanced',
-    windowsHide: true,
-  });
-  child.on('error', () => {}).unref();
-  return child;
+  if (waiting?.child.isAlive) return waiting.child;
+  return new SqlProcess(program, processLimits.residentBytesMax);
 }
 
-function keepProcess(child: ChildProcess): void {
-  if (idle !== undefined) return void child.kill('SIGKILL');
-  child.channel?.unref();
+function keepProcess(child: SqlProcess): void {
+  if (idle !== undefined) return void child.end();
   const timer = systemClock.setTimer(processLimits.idleMs, () => {
     idle = undefined;
-    child.kill('SIGKILL');
+    void child.end();
   });
   idle = { child, timer };
 }

@@ -1,0 +1,131 @@
+// A child process with SQLite, for statements that must not hold the event loop. A thread would not
+// do: node:sqlite cannot interrupt a statement, and a thread cannot be ended within one. What the
+// process does is decided by the program that its owner gives it.
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { assert } from '../../base/assert.ts';
+import { sizeText } from '../../base/wording.ts';
+import { reasonOf } from '../../typed/commands/thrown.ts';
+import { prelude } from './prelude.ts';
+
+/** Why a process has given no answer. */
+export class ProcessFailure extends Error {
+  /** False if the process could not be started, so that it has done nothing. */
+  readonly hasStarted: boolean;
+
+  constructor(message: string, hasStarted: boolean) {
+    super(message);
+    this.hasStarted = hasStarted;
+  }
+}
+
+/** Why this runtime can start no process, or `undefined` if it is worth a try. */
+export function processObstacle(): string | undefined {
+  // In these, the path would start something else, such as the application itself.
+  const { bun, deno } = process.versions;
+  if ((bun ?? deno) !== undefined || process.getBuiltinModule('node:sea').isSea())
+    return 'only the program `node` can start one';
+  if (process.permission?.has('child') === false) return 'it needs --allow-child-process';
+  return undefined;
+}
+
+/** One process, which answers one request at a time. It keeps the node alive only meanwhile. */
+export class SqlProcess {
+  readonly #child: ChildProcess;
+  readonly #exited = Promise.withResolvers<void>();
+  #failure: ProcessFailure | undefined;
+  #asking: PromiseWithResolvers<unknown> | undefined;
+
+  /**
+   * @param program JavaScript that declares `function answer(request)`, and may use what
+   *   `prelude.ts` declares. It is a text, so that it needs no file of its own in a bundle.
+   * @param residentBytesMax with more memory, the process ends
+   * @throws ProcessFailure
+   */
+  constructor(program: string, residentBytesMax: number) {
+    this.#child = started(program, residentBytesMax);
+    const ended = `its process has ended, most likely because it needed more than ${sizeText(residentBytesMax)} of memory`;
+    this.#child
+      .on('message', (answer) => this.#asking?.resolve(answer))
+      .on('exit', () => this.#noteEnd(new ProcessFailure(ended, true)))
+      .on('error', (error) => {
+        // The other errors are those of a signal or a message to a process that is ending.
+        if (this.#child.pid === undefined) this.#noteEnd(notStarted(reasonOf(error)));
+      })
+      .unref();
+    this.#child.channel?.unref();
+  }
+
+  /** Whether it may still answer. */
+  get isAlive(): boolean {
+    return this.#failure === undefined;
+  }
+
+  /**
+   * Gives what `answer(request)` returns in the process. Both are copied as by `structuredClone`.
+   * @param signal ends the process, even within a statement
+   * @throws ProcessFailure, or the reason of the signal
+   */
+  async ask<Answer>(request: object, signal?: AbortSignal): Promise<Answer> {
+    assert(this.#asking === undefined, 'a process answers one request at a time');
+    signal?.throwIfAborted();
+    if (this.#failure !== undefined) throw this.#failure;
+    const asking = Promise.withResolvers<unknown>();
+    const abort = (): void => {
+      asking.reject(signal?.reason);
+      void this.end();
+    };
+    this.#asking = asking;
+    signal?.addEventListener('abort', abort);
+    this.#child.channel?.ref();
+    // The channel closes a moment before the exit is reported.
+    this.#child.ref();
+    try {
+      // If the process could not be started, the error follows.
+      if (this.#child.connected) this.#child.send(request, () => {});
+      return (await asking.promise) as Answer;
+    } finally {
+      this.#asking = undefined;
+      signal?.removeEventListener('abort', abort);
+      this.#child.channel?.unref();
+      if (this.isAlive) this.#child.unref();
+    }
+  }
+
+  /** Kills the process. It resolves when the process is gone, and its locks with it. */
+  end(): Promise<void> {
+    if (this.#failure === undefined) {
+      this.#failure = new ProcessFailure('its process was ended', true);
+      this.#child.ref();
+      this.#child.kill('SIGKILL');
+    }
+    return this.#exited.promise;
+  }
+
+  #noteEnd(failure: ProcessFailure): void {
+    this.#failure ??= failure;
+    this.#asking?.reject(this.#failure);
+    this.#exited.resolve();
+  }
+}
+
+function started(program: string, residentBytesMax: number): ChildProcess {
+  const obstacle = processObstacle();
+  if (obstacle !== undefined) throw notStarted(obstacle);
+  const limits = [process.pid, residentBytesMax].map(String);
+  try {
+    return spawn(process.execPath, ['--eval', `${prelude}\n${program}`, ...limits], {
+      // It gets neither the secrets of the node, nor the options that load its tools.
+      env: { LD_LIBRARY_PATH: process.env.LD_LIBRARY_PATH, ELECTRON_RUN_AS_NODE: '1' },
+      stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+      serialization: 'advanced',
+      windowsHide: true,
+    });
+  } catch (error) {
+    throw notStarted(reasonOf(error));
+  }
+}
+
+function notStarted(reason: string): ProcessFailure {
+  return new ProcessFailure(`the node cannot start a process for it: ${reason}`, false);
+}
