@@ -139,6 +139,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     true,
     'The state machine threw or lost its store, and the replica stopped. Correct it and restart, or skip `details.entry`.',
   ),
+  READ_ONLY: entry(
+    false,
+    false,
+    'The node is a read-only copy of a backup. Write to the live cluster, or restore again without `--read-only`.',
+  ),
   DISK_FULL: entry(
     true,
     false,

@@ -168,6 +168,7 @@ export const errorDetailNames = {
   REPLICA_STOPPED: ['partitionId', 'evidence?'],
   APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?', 'version?', 'entry?'],
   MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?'],
+  READ_ONLY: ['partitionId'],
   DISK_FULL: [
     'path?',
     'file?',

@@ -45,6 +45,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   NODE_CLOSED: 503,
   REPLICA_STOPPED: 503,
   APPLY_FAILED: 503,
+  READ_ONLY: 409,
   DISK_FULL: 507,
   MEMORY_FULL: 507,
   THREAD_FAILED: 503,

@@ -180,7 +180,9 @@ export async function buildLayers(
           applySystemEntry(control, partition, entry, type),
         onTurn: () => sendAllGathered(api),
         onTermBegun: (partition) => proposeGenesis(control, partition),
-        onServiceApplied: (partition) => relayMessages(api, partition),
+        onServiceApplied(partition) {
+          if (!api.cluster.genesis.isReadOnly) relayMessages(api, partition);
+        },
         onSystemLagging: () => followMap(control),
         onUnwatched: (partition) => noteUnwatched(api, partition),
       },

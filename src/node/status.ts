@@ -68,6 +68,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
     memory: layers.replicas.memory.status,
     timerLatenessMsMax: layers.node.timerLatenessMsMax,
     ...(backup && { backup }),
+    ...(layers.cluster.genesis.isReadOnly && { readOnly: true }),
   };
 }
 

@@ -26,7 +26,7 @@ import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
 import { checkText, cutText, type ListingJson, lagText, listingText } from '../text/backup.ts';
-import { restoredText, singleText } from '../text/restore.ts';
+import { kindText, restoredText, singleText } from '../text/restore.ts';
 
 interface BackupFlags {
   readonly out?: string;
@@ -38,8 +38,10 @@ interface PlaceFlags {
   readonly backupEndpoint?: string | undefined;
 }
 
-interface RestoreFlags extends Readonly<Record<string, string | undefined>> {
-  readonly from: string;
+interface RestoreFlags extends PlaceFlags {
+  readonly at?: string;
+  readonly attempt?: string;
+  readonly readOnly?: boolean;
 }
 
 const fromFlag = [
@@ -82,8 +84,8 @@ export function addBackupCommands(program: Command): void {
       'member, with the same backup and the same members, then start them as the command says. The new cluster ' +
       'has an id of its own: nodes of the old one cannot join it. Without --node-id and --members, it is a single node.',
     examples: {
-      'Make a single node with the data of some time':
-        'kommander restore --from s3://backups/shop --at 10m-ago --data ./then',
+      'Make a single node for reading the data of some time':
+        'kommander restore --from s3://backups/shop --at 10m-ago --data ./then --read-only',
       'Prepare node a; then do the same for b and c':
         'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +
         '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
@@ -93,6 +95,10 @@ export function addBackupCommands(program: Command): void {
     .option(
       '--at <TIME>',
       "the time to restore from a continuous backup: '2026-12-26 14:03', in the local zone unless one follows, or 10m-ago (default: the newest)",
+    )
+    .option(
+      '--read-only',
+      'make a copy that keeps the state of that time: it takes no writes, and runs no timers, messages or workers',
     )
     .option(
       '--attempt <N>',
@@ -229,7 +235,15 @@ function periodsOf({ periods }: Listing): ListingJson['periods'] {
 }
 
 async function runRestore(
-  { from, backupKeyFile, backupEndpoint, at, attempt = '1', ...given }: RestoreFlags,
+  {
+    from,
+    backupKeyFile,
+    backupEndpoint,
+    at,
+    attempt = '1',
+    readOnly = false,
+    ...given
+  }: RestoreFlags,
   command: Command,
 ): Promise<void> {
   const isSingle = isAlone(given);
@@ -258,6 +272,7 @@ async function runRestore(
       nodeId,
       members,
       attempt: Number(attempt),
+      readOnly,
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
   ).catch((error: unknown) => {
@@ -265,15 +280,16 @@ async function runRestore(
       error.message = `${error.message}\n${understood}`.trimEnd();
     throw error;
   });
-  if (isSingle && data !== undefined) await markAsCopy(data);
+  if (isSingle && !readOnly && data !== undefined) await markAsCopy(data);
   show(
     command,
-    { node: nodeId, ...restored, data, wal: name, members },
+    { node: nodeId, ...restored, data, wal: name, members, ...(readOnly && { readOnly }) },
     () =>
       understood +
       cutText(restored, memberItems(members).length) +
       lagText(restored, atMs) +
-      (isSingle ? singleText(restored, options) : restoredText(restored, options, name)),
+      kindText(readOnly) +
+      (isSingle ? singleText(restored, options, readOnly) : restoredText(restored, options, name)),
   );
 }
 

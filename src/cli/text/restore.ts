@@ -4,6 +4,14 @@ import type { RestoreResult } from '../../index.ts';
 import { memberItems, withoutPassword } from '../../server/options/discovery.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 
+/** Says whether the new cluster stands still, and offers the other kind if it does not. */
+export function kindText(isReadOnly: boolean): string {
+  return isReadOnly
+    ? 'this copy is read-only: it keeps the state of the cut, whichever program opens it\n'
+    : 'it goes on from that cut: overdue timers, messages, schedules and jobs run at its start\n' +
+        'to read the past as it was, restore with --read-only\n';
+}
+
 /** @param wal the engine of the new store */
 export function restoredText(
   { clusterId, partitions, machines = [] }: RestoreResult,
@@ -23,8 +31,13 @@ export function restoredText(
 }
 
 /** For a node that is to run alone, perhaps beside the cluster. */
-export function singleText(restored: RestoreResult, options: ServeOptions): string {
+export function singleText(
+  restored: RestoreResult,
+  options: ServeOptions,
+  isReadOnly: boolean,
+): string {
   const { clusterId, partitions, machines = [] } = restored;
+  const caution = isReadOnly ? '' : '; start no worker, which would repeat real work';
   const { nodeId, data, members = [] } = options;
   const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's place\n`;
   if (machines.every((name) => name === 'recipes'))
@@ -32,6 +45,6 @@ export function singleText(restored: RestoreResult, options: ServeOptions): stri
   return (
     `${head}to look into it, serve a file that exports ${machines.join(', ')}, at a free port:\n` +
     `  kommander serve FILE --data ${data} --http 127.0.0.1:7104\n` +
-    `or give openNode these machines, and data: ${JSON.stringify(data)}; start no worker, which would repeat real work\n`
+    `or give openNode these machines, and data: ${JSON.stringify(data)}${caution}\n`
   );
 }

@@ -47,6 +47,7 @@ export function statusTable(status: StatusJson): string {
       : []),
     ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
     ...memoryLines(status.node, status.memory),
+    ...(status.readOnly ? ['a read-only copy of a backup: it takes no writes'] : []),
     ...backupLines(status.backup),
     // The partitions of a refused node are those with which the cluster was formed.
     ...(status.state === 'refused' ? [] : alignedLines([columns, ...rows])),

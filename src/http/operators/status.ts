@@ -67,6 +67,7 @@ export function getStatus(served: Attached, context: RouteContext): Answer {
     lagging: rest.lagging,
     memory: rest.memory,
     ...(rest.backup && { backup: rest.backup }),
+    ...(rest.readOnly && { readOnly: true }),
     timerLatenessMsMax: rest.timerLatenessMsMax,
     partitionCount: rest.partitionCount,
     nextPartition: rest.nextPartition,

@@ -16,6 +16,7 @@ import { damagedObject, getObject, getRecord, type Objects } from '../../backup/
 import { spanAt } from '../../backup/spans.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';
 import { bytesOf } from '../../node/shared/formats/backup.ts';
+import { cutOrigin } from '../../node/shared/formats/genesis-record.ts';
 import type { Entry } from '../../raft/types.ts';
 import { type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
 
@@ -88,7 +89,7 @@ export function sourceOf(
   const totalBytes = [...layout.bases.map(sizeOf), ...record.tails.map((tail) => tail.byteLength)];
   const shareOfByte = 1 / totalBytes.reduce((a, b) => a + b, 1);
   return {
-    origin: `${record.clusterId} ${record.sequence} ${cut.timestamp}`,
+    origin: cutOrigin(record.clusterId, record.sequence, cut.timestamp),
     timestamp: layout.bases.reduce((max, base) => Math.max(max, base.timestamp), cut.timestamp),
     map: layout.map,
     copies: [systemCopy(layout), ...copies.map(({ copy }) => copy)],

@@ -55,6 +55,7 @@ export interface NewMember {
   readonly nodeId: NodeId;
   readonly members: FirstMembers;
   readonly attempt: number;
+  readonly isReadOnly?: boolean;
 }
 
 interface Target {
@@ -83,7 +84,14 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
   const gapsAfter = (copy: SourceCopy): Gaps =>
     withGap(copy.gaps, { lastIndex: lastIndexOf(copy), throughIndex: gapEnd });
   const gaps = new Map(copies.map((copy) => [copy.partitionId, gapsAfter(copy)]));
-  const genesis = restoredGenesis({ record: system, nodeId, nonce: drawNonce(), origin, gaps });
+  const genesis = restoredGenesis({
+    record: system,
+    nodeId,
+    nonce: drawNonce(),
+    origin,
+    gaps,
+    ...(member.isReadOnly && { isReadOnly: true }),
+  });
   const contents = await wal.open();
   try {
     if (contents.partitions.length > 0 || contents.meta.size > 0)

@@ -41,6 +41,12 @@ export interface RestoreOptions extends BackupAccess {
    * the others. A single member does not need it.
    */
   readonly attempt?: number;
+  /**
+   * Makes a copy for reading the past, which keeps the state of the cut for good. It refuses every
+   * write with READ_ONLY, and no timer, message, migration, schedule, consumer or worker acts on
+   * it. Default: false, and the new cluster goes on from the cut.
+   */
+  readonly readOnly?: boolean;
   /** Called often with the share of the work that is done, 0 … 1. */
   readonly onProgress?: (share: number) => void;
 }
@@ -73,13 +79,15 @@ export interface RestoreResult {
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const members = checkMembers(options.members);
-  const { wal, nodeId, attempt = 1, directory, from, at, onProgress, ...others } = options;
+  const { wal, nodeId, attempt = 1, readOnly: isReadOnly = false, ...rest } = options;
+  const { directory, from, at, onProgress, ...others } = rest;
+  if (typeof isReadOnly !== 'boolean') throw invalidOption('readOnly', 'must be true or false');
   checkAttempt(attempt);
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
   const fill = async ({ source, timeMs }: ChosenSource): Promise<RestoreResult> => {
     const noting = notingVersions(source);
-    const clusterId = await fillStore(noting.source, { wal, nodeId, members, attempt });
+    const clusterId = await fillStore(noting.source, { wal, nodeId, members, attempt, isReadOnly });
     const ids = [...source.map.entries.keys()];
     const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
     const partitions = unnamed.length || ids.length;

@@ -78,7 +78,8 @@ export async function workFor(
   node: KommanderNode,
   observer: Observer,
 ): Promise<(() => Promise<void>) | undefined> {
-  if (file === undefined || worker === false) return undefined;
+  if (file === undefined || worker === false || node.status({ limit: 0 }).readOnly)
+    return undefined;
   const all = workflowsIn((await import(pathToFileURL(resolve(file)).href)) as object);
   if (all.length === 0) return undefined;
   if (worker === undefined && isCopy(data)) {

@@ -50,6 +50,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   NODE_CLOSED: Code.Unavailable,
   REPLICA_STOPPED: Code.Unavailable,
   APPLY_FAILED: Code.Unavailable,
+  READ_ONLY: Code.FailedPrecondition,
   DISK_FULL: Code.ResourceExhausted,
   MEMORY_FULL: Code.ResourceExhausted,
   THREAD_FAILED: Code.Unavailable,

@@ -32,5 +32,7 @@ export interface StatusJson {
   readonly nextPartition?: number | null;
   readonly memory?: MemoryStatus;
   readonly backup?: BackupStatus;
+  /** Present on a read-only copy of a backup. */
+  readonly readOnly?: true;
   readonly diskFull: boolean;
 }

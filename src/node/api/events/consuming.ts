@@ -40,7 +40,8 @@ export async function consume(work: Work): Promise<void> {
       error = thrown;
       if (!isKommanderError(error)) throw error;
       if (error.code === 'ABORTED' || error.code === 'NODE_CLOSED') return;
-      if (!error.retryable && !error.mayHaveCommitted) throw error;
+      // A program that consumes must stay up on a read-only copy, in order to answer queries.
+      if (!error.retryable && !error.mayHaveCommitted && error.code !== 'READ_ONLY') throw error;
       report(error);
     }
   }

@@ -25,6 +25,7 @@ export function graceMs({ settings }: Replicas): number {
 /** Called at every tick. */
 export function tickLedgers(replicas: Replicas): void {
   if (replicas.node.state !== 'running' || replicas.node.tickCount % reviewTicks !== 0) return;
+  if (replicas.cluster.genesis.isReadOnly) return;
   const { expiring } = replicas.ledgerWork;
   for (const partitionId of expiring) {
     const partition = replicas.partitions.get(partitionId);

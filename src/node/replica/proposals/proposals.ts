@@ -9,7 +9,7 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../../raft/types.ts';
 import type { CommitResult, LedgerRequest, OutgoingPayload } from '../../shared/index.ts';
-import { nowMs, payloadTimestamp } from '../../shared/index.ts';
+import { nowMs, payloadTimestamp, systemTypes } from '../../shared/index.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
@@ -28,6 +28,7 @@ import {
   outcomeUnknown,
   partitionMoved,
   queueFull,
+  readOnly,
   timedOut,
 } from './errors.ts';
 import { answerRefusal, forward, forwardAll } from './forwarding.ts';
@@ -39,7 +40,7 @@ const noPayloads: readonly OutgoingPayload[] = [];
 /**
  * Queues a write. A turn appends it, or forwards it once a leader is known.
  *
- * @throws NOT_LEADER, DISK_FULL, QUEUE_FULL; the proposal was not taken
+ * @throws READ_ONLY, NOT_LEADER, DISK_FULL, QUEUE_FULL; the proposal was not taken
  */
 export function submitProposal(replicas: Replicas, partition: Partition, proposal: Proposal): void {
   checkSubmittable(replicas, partition, proposal);
@@ -56,6 +57,9 @@ export function checkSubmittable(
     Partial<Pick<Proposal, 'systemType'>>,
 ): void {
   const { proposals } = partition;
+  // The ledger carries the writes of sessions. The library's other entries are for upkeep.
+  const isWrite = proposal.systemType === undefined || proposal.systemType === systemTypes.ledger;
+  if (isWrite && replicas.cluster.genesis.isReadOnly) throw readOnly(partition.id);
   const isLeader = partition.raft.role === Role.leader;
   if (!isLeader && !proposal.mayForward) throw notLeader(replicas, partition);
   // The disk of another leader may have room.

@@ -5,6 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
 import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
+import { readOnly } from '../proposals/errors.ts';
 import type { Replicas } from '../state/context.ts';
 import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
@@ -22,15 +23,22 @@ export interface EarlyCall {
 
 /**
  * Resolves once the partition has left the version, or the map.
- * @throws MACHINE_VERSION, UPGRADE_NEEDED, ABORTED, NODE_CLOSED
+ * @throws MACHINE_VERSION, UPGRADE_NEEDED, READ_ONLY, ABORTED, NODE_CLOSED
  */
 export async function awaitSwitch(
   replicas: Replicas,
   call: EarlyCall,
   options: WaitOptions,
 ): Promise<void> {
-  if (call.isOptional) return awaitUnblocked(replicas, call);
   const { partitionId, version } = call;
+  if (version > 0 && replicas.cluster.genesis.isReadOnly) {
+    if (call.isOptional) return;
+    throw readOnly(
+      partitionId,
+      `stays in version ${version}, which does not take this call of ${call.command}`,
+    );
+  }
+  if (call.isOptional) return awaitUnblocked(replicas, call);
   const limits = limitsOf(replicas, options);
   // A node that has just been restarted may not be connected to this one yet.
   const patientUntilMs = nowMs(replicas) + replicas.settings.electionMs;

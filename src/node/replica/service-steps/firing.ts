@@ -54,6 +54,7 @@ async function attend(replicas: Replicas, partition: Partition): Promise<void> {
       // The entries may have been applied before the node ran.
       replicas.owner.onServiceApplied(partition);
       reviewSwitch(replicas, partition);
+      if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
       if (agenda.dueMs === undefined) pending.delete(partition);

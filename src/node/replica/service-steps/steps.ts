@@ -1,5 +1,6 @@
 // Appends the steps of a service on its leader.
 
+import { assert } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { type LeaderStep, serviceStepCodec } from '../../../ports/service-steps.ts';
@@ -17,6 +18,8 @@ export function submitStep(
   partition: Partition,
   step: LeaderStep,
 ): Promise<CommitResult> {
+  // An empty partition needs its initial state in order to answer queries.
+  assert(step.kind === 'begin' || !replicas.cluster.genesis.isReadOnly, 'a copy stands still');
   const payload = new OutgoingPayload(
     typeBytes(systemTypes.service),
     encode(serviceStepCodec, step),

@@ -55,6 +55,7 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
   if (versioning === undefined) return false;
   const { version, newestVersion, isOnDemand } = versioning.facts;
   if (version === newestVersion || !isLed(replicas, partition)) return false;
+  if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
   if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
     return false;
   if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;

@@ -220,6 +220,8 @@ export interface NodeStatus {
   readonly timerLatenessMsMax: number;
   /** Present with the option `backup`. */
   readonly backup?: BackupStatus;
+  /** Present on a copy that was restored with `readOnly`. */
+  readonly readOnly?: true;
 }
 
 /** The events and their data. Listeners are called after the fact and never block the core. */

@@ -187,7 +187,7 @@ export interface NodeOptions {
   readonly sessionsMax?: number;
   /**
    * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back)
-   * to this generation of releases. Range: 1 to 7. Default: 7.
+   * to this generation of releases. Range: 1 to 8. Default: 8.
    */
   readonly holdGeneration?: number;
   /**

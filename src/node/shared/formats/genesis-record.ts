@@ -3,7 +3,7 @@
 // between nodes.
 
 import { createHash } from 'node:crypto';
-import { must } from '../../../base/assert.ts';
+import { assert, must } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { decode } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -15,9 +15,11 @@ import {
   encodeSystemState,
   type SystemState,
 } from '../../../cluster/system-state.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
 import { type Gaps, type GapTable, gapsCodec } from './gaps.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 
@@ -34,6 +36,8 @@ export interface Genesis {
   readonly origin: string | undefined;
   /** Absent if the cluster began empty, or an earlier release has restored or recovered it. */
   readonly gaps?: GapTable;
+  /** The cluster is a restored copy for reading: nothing changes the state of its machines. */
+  readonly isReadOnly?: true;
   readonly recordHash: string;
   /** By member, including this node. Of two admissions, the higher replica id counts. */
   readonly admissions: Map<NodeId, Admission>;
@@ -45,6 +49,8 @@ const formatVersion = 1;
 const restoredVersion = 2;
 /** The version with gaps. Releases that would apply old entries under other indexes refuse it. */
 const gapsVersion = 3;
+/** As `gapsVersion`, for a read-only copy. Releases that would write to it refuse it. */
+const readOnlyVersion = 4;
 /** Maximum length of a member list in an error message. */
 const formedByMax = 2_000;
 
@@ -88,6 +94,7 @@ interface Acceptance {
   readonly record: SystemState;
   readonly origin: string | undefined;
   readonly gaps?: GapTable;
+  readonly isReadOnly?: true;
   readonly nodeId: NodeId;
   readonly nonce: string;
 }
@@ -160,13 +167,30 @@ export function recoveredFrom({ origin }: Genesis): string | undefined {
 }
 
 /** The options that lead to this cluster id, for an error message. Long lists are shortened. */
-export function formedBy({ record: { members, map } }: Genesis): string {
+export function formedBy(genesis: Genesis): string {
+  const { members, map } = genesis.record;
   const list = members
     .map(({ nodeId, endpoint }) => (endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`))
     .join();
   const shown = list.length > formedByMax ? `${list.slice(0, formedByMax)}…` : list;
   const routing = map.keyRouting === 'key' ? '' : ', routed by prefix';
-  return `${shown} with ${map.entries.size} partitions${routing}`;
+  return `${shown} with ${map.entries.size} partitions${routing}${restoredText(genesis)}`;
+}
+
+/** The origin of a cluster that is restored from a cut of a continuous backup. */
+export function cutOrigin(clusterId: string, sequence: number, timestamp: Timestamp): string {
+  return `${clusterId} ${sequence} ${timestamp}`;
+}
+
+/** Members that were restored differently have the same options, so only this tells them apart. */
+function restoredText(genesis: Genesis): string {
+  const { origin, isReadOnly } = genesis;
+  if (origin === undefined || recoveredFrom(genesis) !== undefined) return '';
+  const [id = '', , timestamp] = origin.split(' ');
+  const time = new Date(timestampWallMs(Number(timestamp))).toJSON();
+  const source = time ? `the cut of about ${time}` : `the single backup ${id.slice(0, 8)}`;
+  const restored = isReadOnly ? 'restored read-only' : 'restored';
+  return `, ${restored} from ${source} (restore all first members from one backup, with the same --at, --attempt and --read-only)`;
 }
 
 /** The current replica id of every member, as far as this node knows. */
@@ -211,7 +235,8 @@ export function storedMap(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array
 export function encodeGenesis(genesis: Genesis): Uint8Array {
   const record = encodeSystemState(genesis.record);
   const writer = new ByteWriter();
-  if (genesis.gaps !== undefined) writer.uint8(gapsVersion);
+  assert(!genesis.isReadOnly || genesis.gaps !== undefined, 'a read-only copy was restored');
+  if (genesis.gaps !== undefined) writer.uint8(genesis.isReadOnly ? readOnlyVersion : gapsVersion);
   else writer.uint8(genesis.origin === undefined ? formatVersion : restoredVersion);
   writer.uint8(genesis.isComplete ? 1 : 0);
   if (genesis.origin !== undefined) writer.text(genesis.origin);
@@ -235,9 +260,9 @@ export function decodeGenesis(bytes: Uint8Array): Genesis {
 export function readGenesis(bytes: Uint8Array): Genesis {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version < formatVersion || version > gapsVersion) {
+  if (version < formatVersion || version > readOnlyVersion) {
     throw new KommanderError(
-      `the genesis record has version ${version}; this release reads versions 1 to 3`,
+      `the genesis record has version ${version}; this release reads versions 1 to ${readOnlyVersion}`,
       {
         code: 'WAL_VERSION',
         details: { version },
@@ -247,8 +272,13 @@ export function readGenesis(bytes: Uint8Array): Genesis {
   const completeness = reader.uint8();
   if (completeness > 1) throw new MalformedBytesError(`invalid completeness ${completeness}`);
   const origin = version >= restoredVersion ? reader.text() : undefined;
-  const gaps = version === gapsVersion ? decodeGaps(reader.block()) : undefined;
-  const content = { record: decodeSystemState(reader.block()), origin, ...(gaps && { gaps }) };
+  const gaps = version >= gapsVersion ? decodeGaps(reader.block()) : undefined;
+  const content = {
+    record: decodeSystemState(reader.block()),
+    origin,
+    ...(gaps && { gaps }),
+    ...(version === readOnlyVersion && { isReadOnly: true as const }),
+  };
   const admissions = new Map<NodeId, Admission>();
   const count = reader.varint();
   for (let i = 0; i < count; i++) {
@@ -283,10 +313,12 @@ function decodeGaps(bytes: Uint8Array): GapTable {
   return table;
 }
 
-function hashOf({ record, origin, gaps }: Pick<Genesis, 'record' | 'origin' | 'gaps'>): string {
+function hashOf(content: Pick<Genesis, 'record' | 'origin' | 'gaps' | 'isReadOnly'>): string {
+  const { record, origin, gaps, isReadOnly } = content;
   const hash = createHash('sha256').update(encodeSystemState(record));
   if (origin !== undefined) hash.update(origin);
   if (gaps !== undefined) hash.update(encodeGaps(gaps));
+  if (isReadOnly) hash.update('read-only');
   return hash.digest('hex');
 }
 
