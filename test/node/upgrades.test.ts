@@ -94,6 +94,7 @@ test('the status names the generation of each node, and who holds each feature b
       'messages bcde',
       'outcomes bcde',
       'cuts bcde',
+      'backups bcde',
     ],
   );
 });
@@ -185,6 +186,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'callers c:hold',
     'queues c:hold',
     'messages c:hold',
+    'backups c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -204,6 +206,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'callers c:hold',
     'queues c:hold',
     'messages c:hold',
+    'backups c:hold',
   ]);
 });
 

@@ -116,6 +116,8 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   messages: { generation: 7, title: 'messages between keys', stored: { upgradesJournal: true } },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
   cuts: { generation: 7, title: 'consistent and continuous backups' },
+  // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
+  backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

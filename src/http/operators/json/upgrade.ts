@@ -24,7 +24,7 @@ export interface FeatureJson extends Omit<FeatureStatus, 'heldBackBy'> {
 }
 
 export interface MachineJson
-  extends Pick<MachineVersions, 'machine' | 'neededVersion' | 'isBuiltIn'> {
+  extends Pick<MachineVersions, 'machine' | 'neededVersion' | 'backupNeededVersion' | 'isBuiltIn'> {
   readonly nodes: readonly Named<MachineVersions['nodes'][number]>[];
   readonly versions: readonly {
     readonly version: number;

@@ -25,6 +25,7 @@ export type FeatureName =
   | 'callers'
   | 'queues'
   | 'cuts'
+  | 'backups'
   | 'messages'
   | 'outcomes';
 

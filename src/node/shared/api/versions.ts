@@ -47,10 +47,15 @@ export interface MachineVersions {
   /** What keeps partitions from the newest version that any node has. */
   readonly heldBackBy: readonly VersionObstacle[];
   /**
-   * The oldest version that a replica may need at its next start. The code of earlier versions may
-   * be deleted, unless a backup needs it. Undefined if a member has not answered.
+   * The oldest version that a replica may need at its next start, or a restore of the newest cut of
+   * the continuous backup. Undefined if a member has not answered.
    */
   readonly neededVersion: number | undefined;
+  /**
+   * The oldest version that any cut of the continuous backup may need; 0 while that is not known.
+   * Absent without such a backup.
+   */
+  readonly backupNeededVersion?: number;
   /** Present if the code of all versions comes with Kommander, so that nobody has to keep it. */
   readonly isBuiltIn?: true;
 }
