@@ -150,8 +150,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'http/option',
     'recipes/http/group',
   ],
-  // As a user's code: it has nothing that users lack.
-  workflows: ['index', 'client/with-recipes'],
+  // As a user's code, with two utilities that know nothing of a node.
+  workflows: ['index', 'client/with-recipes', 'base/assert', 'base/durations'],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index'],
   // As the server, whose options it reads.

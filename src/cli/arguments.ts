@@ -2,9 +2,10 @@
 // before any request.
 
 import * as v from 'valibot';
+import { millisecondsIn } from '../base/durations.ts';
 import type { KommanderError } from '../base/errors.ts';
 import { usageError } from '../base/usage-error.ts';
-import { integerIn, millisecondsIn } from '../server/input/spellings.ts';
+import { integerIn } from '../server/input/spellings.ts';
 import type { OptionValue } from '../server/options/table.ts';
 
 /** The most partitions that a cluster can have, including partition 0. */

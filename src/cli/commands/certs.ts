@@ -2,8 +2,9 @@
 // certificates.ts.
 
 import type { Command } from 'commander';
+import { millisecondsIn } from '../../base/durations.ts';
 import { checkDirectory } from '../../net/index.ts';
-import { itemsIn, millisecondsIn } from '../../server/input/spellings.ts';
+import { itemsIn } from '../../server/input/spellings.ts';
 import type { DirectoryCertificate } from '../certificates/certificates.ts';
 import { addCommand } from '../command.ts';
 import { show } from '../terminal/output.ts';

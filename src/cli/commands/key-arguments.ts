@@ -5,11 +5,11 @@
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
+import { millisecondsIn } from '../../base/durations.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import type { GetOptions, KeyBounds } from '../../client/with-recipes.ts';
-import { millisecondsIn } from '../../server/input/spellings.ts';
 import { suggesting } from '../command.ts';
 
 export interface KeyFlags {

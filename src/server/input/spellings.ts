@@ -1,13 +1,7 @@
-// How people write durations, sizes, booleans, names, lists and addresses, and what each spelling
+// How people write sizes, booleans, names, lists and addresses, and what each spelling
 // means. Whether the value is valid for an option is decided in `options/values.ts`.
 
-const durationUnits: readonly (readonly [RegExp, number])[] = [
-  [/^(?:ms|msecs?|millis|milliseconds?)$/, 1],
-  [/^(?:s|secs?|seconds?)$/, 1_000],
-  [/^(?:m|mins?|minutes?)$/, 60_000],
-  [/^(?:h|hrs?|hours?)$/, 3_600_000],
-  [/^(?:d|days?)$/, 86_400_000],
-];
+import { times } from '../../base/durations.ts';
 
 /** Characters of a number with its units. */
 const amountCharsMax = 64;
@@ -21,21 +15,6 @@ export function integerIn(text: string): number | undefined {
   return isGrouped || /^\d+$/.test(text) ? Number(text.replaceAll('_', '')) : undefined;
 }
 
-/** The milliseconds of `50ms`, `1.5 s` or `1h30m`. */
-export function millisecondsIn(text: string): number | undefined {
-  if (text === '' || text.length > amountCharsMax) return undefined;
-  let totalMs = 0;
-  let readChars = 0;
-  const parts = text.toLowerCase().matchAll(/(\d+(?:\.\d+)?) ?([a-z]+) ?/gy);
-  for (const [part, number = '', unit = ''] of parts) {
-    const unitMs = durationUnits.find(([names]) => names.test(unit))?.[1];
-    if (unitMs === undefined) return undefined;
-    totalMs += times(number, unitMs);
-    readChars += part.length;
-  }
-  return readChars === text.length ? totalMs : undefined;
-}
-
 /**
  * The whole bytes of `10MB` or `1.5 GiB`. As in Kubernetes, only units with an `i` are powers of
  * 1024.
@@ -47,12 +26,6 @@ export function bytesIn(text: string): number | undefined {
   const [, number = '', prefix, binary] = match;
   const power = prefix === undefined ? 0 : 1 + 'kmgt'.indexOf(prefix);
   return Math.floor(times(number, (binary === 'i' ? 1_024 : 1_000) ** power));
-}
-
-/** Divides last, because `1.1 * 1000` is not 1100 in floating point. */
-function times(decimal: string, factor: number): number {
-  const [whole = '', fraction = ''] = decimal.split('.');
-  return (Number(whole + fraction) * factor) / 10 ** fraction.length;
 }
 
 export function booleanIn(text: string): boolean | undefined {

@@ -2,6 +2,7 @@
 // variables and JSON hold them. Each schema says in its message what is valid.
 
 import * as v from 'valibot';
+import { millisecondsIn } from '../../base/durations.ts';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { servedRows } from '../../base/node-limits.ts';
 import type { Endpoint, NodeId } from '../../index.ts';
@@ -12,7 +13,6 @@ import {
   endpointIn,
   integerIn,
   itemsIn,
-  millisecondsIn,
   nameAmong,
 } from '../input/spellings.ts';
 import {

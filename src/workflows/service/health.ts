@@ -1,7 +1,7 @@
 // The findings and gauges of the service. The work grows with the workflows, not with the runs.
 
 import type { Health, QueryContext } from '../../index.ts';
-import { runStatuses, type State } from './state.ts';
+import { runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
 
 /** How long a run is ready before that is a finding. A deployment must not cause one. */
@@ -9,7 +9,7 @@ const readyMsMax = 60_000;
 /** The workflows that have series of their own. */
 const seriesCountMax = 100;
 
-export function healthOf(state: State, { timeMs }: QueryContext): Health | undefined {
+export function healthOf(state: Shards, { timeMs }: QueryContext): Health | undefined {
   const all = countsOf(state);
   if (all.length === 0) return undefined;
   const delays = new Map<string, number>();

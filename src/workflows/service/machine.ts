@@ -1,9 +1,9 @@
 // The service that keeps the runs. It knows nothing of their code, so that deployments of workflows
 // need no version of it.
 
-import { command, defineMachine, query, type Refusal, unchecked } from '../../index.ts';
+import { command, defineMachine, type Refusal } from '../../index.ts';
 import { healthOf } from './health.ts';
-import { inputs, listing } from './inputs.ts';
+import { inputs } from './inputs.ts';
 import {
   type Answer,
   answerIn,
@@ -14,6 +14,7 @@ import {
   leave,
 } from './messages.ts';
 import { abandon, cancel, remove, retry, signal, start } from './operating.ts';
+import { queries } from './queries.ts';
 import {
   type Address,
   type Context,
@@ -27,18 +28,7 @@ import {
   shardOf,
   type Turn,
 } from './state.ts';
-import {
-  added,
-  type Backlog,
-  backlogsOf,
-  countsOf,
-  detailsOf,
-  endingOf,
-  listOf,
-  newest,
-  pageOf,
-  scriptOf,
-} from './views.ts';
+import { firstVersion } from './v1/machine.ts';
 import { answer, check, due, renew, review, save, take } from './working.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
@@ -63,15 +53,10 @@ function runIn(state: State, key: string): Run | undefined {
   return state.get(shardOf(key))?.runs.get(key);
 }
 
-function ofRun<View>(view: (run: Run) => View): (state: State, name: RunName) => View | undefined {
-  return (state, name) => {
-    const run = runIn(state, keyOf(name));
-    return run && view(run);
-  };
-}
-
 const machine = defineMachine({
   name: serviceName,
+  version: 2,
+  previous: firstVersion,
   initial: (): State => new Map(),
   keyed: true,
   events,
@@ -104,21 +89,7 @@ const machine = defineMachine({
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
   },
-  queries: {
-    inspect: query(inputs.named, ofRun(detailsOf)),
-    script: query(inputs.named, ofRun(scriptOf)),
-    progress: query(
-      inputs.named,
-      ofRun((run) => ({ stamp: run.stamp, ending: endingOf(run) })),
-    ),
-    history: query(inputs.history, (state: State, { run: key, from }) => {
-      const run = runIn(state, key);
-      return run && { stamp: run.stamp, entries: pageOf(run, from) };
-    }),
-    list: query({ input: listing, combine: newest, public: true }, listOf),
-    counts: query({ input: unchecked<object | void>(), combine: added, public: true }, countsOf),
-    backlogs: query({ combine: (parts: Backlog[][]) => parts.flat(), public: true }, backlogsOf),
-  },
+  queries,
 });
 
 type Inferred = typeof machine;

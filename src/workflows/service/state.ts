@@ -161,6 +161,16 @@ export interface Shard {
 
 export type State = Map<string, Shard>;
 
+/** What queries and findings read of a shard. Version 1 has it too. */
+export type AnyShard = Pick<Shard, 'runs' | 'lines' | 'leases' | 'failed' | 'finished'>;
+/** The state of any version. */
+export type Shards = ReadonlyMap<string, AnyShard>;
+
+/** The run with this key, if it is kept. */
+export function runAt(shard: AnyShard, key: string): Run | undefined {
+  return shard.runs.get(key);
+}
+
 /** How a run has ended. An event leaves out a large result. */
 export interface Ending {
   readonly run: string;

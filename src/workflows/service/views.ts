@@ -12,7 +12,7 @@ import {
   type Run,
   type RunStatus,
   runStatuses,
-  type State,
+  type Shards,
 } from './state.ts';
 
 export interface RunSummary {
@@ -149,7 +149,7 @@ function targetOf({ kind, target, command, key }: Entry): string | undefined {
 
 const usualLimit = 100;
 
-export function listOf(state: State, listing: Listing): RunSummary[] {
+export function listOf(state: Shards, listing: Listing): RunSummary[] {
   const { workflow, status, before = '~', limit = usualLimit } = listing;
   const prefix = workflow === undefined ? '' : `${workflow}/`;
   const found = [...state.values()].flatMap(({ runs }) => {
@@ -171,7 +171,7 @@ export function newest(parts: RunSummary[][], { limit = usualLimit }: Listing): 
     .slice(0, limit);
 }
 
-export function countsOf(state: State): RunCounts[] {
+export function countsOf(state: Shards): RunCounts[] {
   return added(
     Array.from(state.values(), ({ lines }) =>
       Array.from(lines, ([workflow, { counts }]) => ({ workflow, ...counts })),
@@ -193,7 +193,7 @@ export function added(parts: RunCounts[][]): RunCounts[] {
 /** For a worker that begins to listen: a shard with unfinished runs, and its ready workflows. */
 export type Backlog = readonly [shard: string, ready: readonly string[]];
 
-export function backlogsOf(state: State): Backlog[] {
+export function backlogsOf(state: Shards): Backlog[] {
   return [...state]
     .filter(([, { runs, failed, finished }]) => runs.size > failed.keys.size + finished.keys.size)
     .map(([key, { lines }]) => [

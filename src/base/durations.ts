@@ -1,0 +1,33 @@
+// How people write durations. Options, the command line and workflows all read them here.
+
+const durationUnits: readonly (readonly [RegExp, number])[] = [
+  [/^(?:ms|msecs?|millis|milliseconds?)$/, 1],
+  [/^(?:s|secs?|seconds?)$/, 1_000],
+  [/^(?:m|mins?|minutes?)$/, 60_000],
+  [/^(?:h|hrs?|hours?)$/, 3_600_000],
+  [/^(?:d|days?)$/, 86_400_000],
+];
+
+/** Characters of a duration. */
+const durationCharsMax = 64;
+
+/** The milliseconds of `50ms`, `1.5 s` or `1h30m`. */
+export function millisecondsIn(text: string): number | undefined {
+  if (text === '' || text.length > durationCharsMax) return undefined;
+  let totalMs = 0;
+  let readChars = 0;
+  const parts = text.toLowerCase().matchAll(/(\d+(?:\.\d+)?) ?([a-z]+) ?/gy);
+  for (const [part, number = '', unit = ''] of parts) {
+    const unitMs = durationUnits.find(([names]) => names.test(unit))?.[1];
+    if (unitMs === undefined) return undefined;
+    totalMs += times(number, unitMs);
+    readChars += part.length;
+  }
+  return readChars === text.length ? totalMs : undefined;
+}
+
+/** A decimal number times a unit. It divides last, because `1.1 * 1000` is not exactly 1100. */
+export function times(decimal: string, factor: number): number {
+  const [whole = '', fraction = ''] = decimal.split('.');
+  return (Number(whole + fraction) * factor) / 10 ** fraction.length;
+}
