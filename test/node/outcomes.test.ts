@@ -16,7 +16,15 @@ import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { codeOf, type NodeClusterOptions, nodeCluster } from '../support/node-cluster.ts';
 
-type Fault = 'bug' | 'refusal' | 'amount' | 'event' | 'result' | 'message' | 'chance';
+type Fault =
+  | 'bug'
+  | 'refusal'
+  | 'amount'
+  | 'event'
+  | 'result'
+  | 'message'
+  | 'chance'
+  | 'amount and event';
 type Counts = Map<string, number>;
 const byKey = { key: (key: string) => key };
 
@@ -32,9 +40,10 @@ function counter(nodeId: string, faultOf: () => Fault | undefined, compare = tru
         if (fault === 'bug') throw new TypeError('a bug');
         if (fault === 'refusal') refuse('NO');
         if (fault === 'message') throw new Error(`refused on ${nodeId}`);
-        const amount = fault === 'chance' ? nodeId.charCodeAt(0) : fault === 'amount' ? 100 : 1;
+        const amount =
+          fault === 'chance' ? nodeId.charCodeAt(0) : fault?.startsWith('amount') ? 100 : 1;
         state.set(key, (state.get(key) ?? 0) + amount);
-        emit('added', fault === 'event' ? 'other' : key);
+        emit('added', fault?.endsWith('event') ? 'other' : key);
         return { count: state.get(key), note: fault === 'result' ? nodeId : '' };
       }),
       later: command(byKey, (_: Counts, key, { setTimer }: CommandContext) =>
@@ -110,6 +119,56 @@ for (const fault of ['bug', 'refusal', 'amount', 'event'] as const) {
     );
   });
 }
+
+for (const fault of ['amount', 'amount and event'] as const) {
+  test(`a replica with another ${fault} than the caller's stops answering while the third is down, also after a restart (slow)`, async () => {
+    await using cluster = await opened({ settings });
+    await cluster.close('b');
+    await cluster.run(500);
+    cluster.faults.set('a', fault);
+    assert.equal((await cluster.add('c')).count, 2);
+    await cluster.run(1_000);
+    cluster.faults.clear();
+    assert.deepEqual([await cluster.stateOf('a'), await cluster.count('a')], [silent, 2]);
+    await cluster.drive(cluster.node('c').checkpoint(1));
+    await cluster.run(100);
+    await cluster.close('c');
+    await cluster.restart('a');
+    for (let ms = 0; ms < 1_000; ms += 50) {
+      await cluster.run(50);
+      assert.equal(await cluster.stateOf('a'), silent);
+    }
+    await cluster.open('c');
+    await cluster.run(1_000);
+    assert.equal(await cluster.count('a'), 2);
+    await cluster.open('b');
+    await cluster.run(3_000);
+    assert.deepEqual(await cluster.states(), [2, 2, 2]);
+  });
+}
+
+test('a replica that closes right after a wrong result is in doubt when it is back (slow)', async () => {
+  await using cluster = await opened(kept);
+  await cluster.close('b');
+  cluster.faults.set('a', 'amount');
+  await cluster.add('c');
+  await cluster.close('a');
+  cluster.faults.clear();
+  await cluster.open('a');
+  await cluster.run(1_000);
+  assert.deepEqual([await cluster.stateOf('a'), await cluster.count('a')], [silent, 2]);
+});
+
+test('a service on which all replicas differ goes on while one is down (slow)', async () => {
+  await using cluster = await opened({ settings });
+  await cluster.close('b');
+  cluster.faults.set('a', 'chance').set('c', 'chance');
+  for (let round = 0; round < 4; round++) {
+    await cluster.drive(Promise.all([cluster.call('a', 'add'), cluster.call('c', 'add')]));
+    await cluster.run(600);
+  }
+  assert.deepEqual([await cluster.stateOf('a'), await cluster.stateOf('c')], [777, 793]);
+});
 
 test('a replica takes the state of a majority that has what the caller was given (slow)', async () => {
   await using cluster = await opened({ settings });

@@ -8,7 +8,7 @@ import { listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { successors } from '../../../raft/raft.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/index.ts';
+import { hasContact, nodesOf } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { transferTo } from '../leadership/handing-over.ts';
 import { callLeader } from '../leadership/leader-calls.ts';
@@ -42,9 +42,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   const { difference, index, dissenter, isTold } = evidence;
   const outcomes = partition.outcomes as Outcomes;
   const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
-  outcomes.isErratic =
-    verdict !== undefined &&
-    (outcomes.isErratic || areAllAlone(verdict.groups, circleOf(replicas, partition)));
+  outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || areAllAlone(verdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
   const former = outcomes.doubt;
   // The leader alone has the states compared, so that the difference is reported.
@@ -62,7 +60,8 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
     replicas.outcomes.doubted.add(partition);
   }
   const isNews = !doubt.dissenters.has(dissenter) || doubt !== former || (isTold && !doubt.isTold);
-  replicas.outcomes.isUnstored ||= isNews && doubt.isFenced;
+  doubt.isKept ||= former?.isKept === true || isUndecided(partition);
+  replicas.outcomes.isUnstored ||= isNews && (doubt.isFenced || doubt.isKept);
   doubt.dissenters.add(dissenter);
   doubt.isTold ||= isTold;
   doubt.isStale = true;
@@ -85,6 +84,8 @@ export function newDoubt(
     isStale: true,
     askCount: 0,
     isFenced: false,
+    isKept: false,
+    isResumed: false,
     isLogged: false,
   };
 }
@@ -125,6 +126,12 @@ export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
   partition.outcomes = undefined;
 }
 
+/** Whether a doubt waits for its comparison. A kind of difference that was harmless before does not. */
+export function isUndecided({ outcomes }: Partition): boolean {
+  const { doubt, harmless = 'untold' } = outcomes ?? {};
+  return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);
+}
+
 /** The peers from which this replica may be rebuilt without an operator. */
 export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
   const { outcomes } = partition;
@@ -156,9 +163,11 @@ export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
 }
 
 function circleOf(replicas: Replicas, partition: Partition): Circle {
+  const members = replicaNodes(replicas, partition);
   return {
     nodeId: replicas.settings.nodeId,
-    members: replicaNodes(replicas, partition),
+    members,
+    reachable: members.filter((nodeId) => hasContact(replicas.peers, nodeId)),
     voters: nodesOf(replicas.peers, partition.raft.confState.voters),
   };
 }
@@ -237,6 +246,7 @@ export function endDoubt(replicas: Replicas, partition: Partition): void {
   if (outcomes === undefined || doubt === undefined) return;
   setFenced(replicas, partition, { doubt, isFenced: false });
   outcomes.doubt = undefined;
+  replicas.outcomes.isUnstored ||= doubt.isKept;
   replicas.outcomes.doubted.delete(partition);
   const fields = { partitionId: partition.id };
   if (doubt.isLogged) observeMassEvent(replicas, { level: 'info', name: 'doubt-ended', fields });

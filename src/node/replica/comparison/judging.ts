@@ -14,6 +14,8 @@ export interface Circle {
   readonly nodeId: NodeId;
   readonly members: readonly NodeId[];
   readonly voters: readonly NodeId[];
+  /** The members from which this node hears. */
+  readonly reachable: readonly NodeId[];
 }
 
 /** A comparison of a small state takes less. Beyond this, another result counts without it. */
@@ -47,9 +49,9 @@ export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
   return Math.max(1, differences.indexOf(difference) - differences.indexOf('effects'));
 }
 
-/** Whether no two replicas agree, as far as enough of them were compared to say so. */
-export function areAllAlone(groups: Groups, { members }: Circle): boolean {
-  return groups.length >= Math.min(3, members.length) && groups.every(({ length }) => length === 1);
+/** Whether no two replicas agree. It takes three to say so: of two, one may simply be wrong. */
+export function areAllAlone(groups: Groups): boolean {
+  return groups.length >= 3 && groups.every(({ length }) => length === 1);
 }
 
 /** By their digests if there are any, and otherwise by their outcomes of the command. */
@@ -82,7 +84,7 @@ export function isOverruled(
 
 /** `dropped`: the doubt ends. `open`: the replica goes on until more is known. */
 export function judge(
-  { harmless }: Pick<Outcomes, 'harmless'>,
+  { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
   doubt: Doubt,
   { ageMs, ...circle }: Circle & { readonly ageMs: number },
 ): 'dropped' | 'open' | 'fenced' {
@@ -92,14 +94,22 @@ export function judge(
     return undecided;
   const groups = groupsOf(doubt);
   // A statement that does not fit is no chance, whatever else differs.
-  if (difference !== 'misfit' && areAllAlone(groups, circle)) return undecided;
+  if (difference !== 'misfit' && areAllAlone(groups)) return undecided;
   if (doubt.groups === undefined) {
     if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
-    if (difference === 'result' && (isChecked || ageMs < graceMs)) return undecided;
+    const mayBeHarmless = difference === 'result' && !doubt.isResumed;
+    if (mayBeHarmless && (isChecked || ageMs < graceMs)) return undecided;
   }
-  // Two replicas that succeed differently may be those of a service on which all differ.
   const isOfValues = !isWorse(difference, 'effects');
-  return isOfValues && groups.every(({ length }) => length === 1) ? 'open' : 'fenced';
+  if (doubt.isFenced || !isOfValues || groups.some(({ length }) => length > 1)) return 'fenced';
+  // Two replicas that succeed differently may be those of a service on which all differ. If callers
+  // were given the outcomes of both, neither is a measure for the other.
+  const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
+  if (!doubt.isTold || isMutual) return 'open';
+  // A third replica would tell, but this one must not give wrong answers for as long as that is away.
+  const compared = groups.flat();
+  const isThirdNear = circle.reachable.some((nodeId) => !compared.includes(nodeId));
+  return isThirdNear && !isChecked ? 'open' : 'fenced';
 }
 
 /**

@@ -1,5 +1,5 @@
-// Stores the doubts of fenced replicas: a restart keeps a wrong state, but not the outcomes that
-// have shown it.
+// Stores the doubts of replicas that are fenced, or may yet be: a restart keeps a wrong state, but
+// not the outcomes that have shown it.
 
 import {
   type Codec,
@@ -61,43 +61,54 @@ export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
   return { difference, index, isTold, dissenters: [...dissenters], outcome };
 }
 
-/** Does nothing unless a fence has changed. */
+/** Open doubts have a key of their own, because release 0.4.0 takes every stored one for a fence. */
+const kinds = [
+  { key: metaKeys.doubts, isFenced: true },
+  { key: metaKeys.openDoubts, isFenced: false },
+] as const;
+
+/** Does nothing unless a stored doubt has changed. */
 export function storeDoubts(replicas: Replicas): void {
   if (!replicas.outcomes.isUnstored) return;
   replicas.outcomes.isUnstored = false;
-  const stored = [...replicas.outcomes.doubted].flatMap(({ id: partitionId, outcomes }) => {
-    if (outcomes?.doubt?.isFenced !== true) return [];
-    const { doubt } = outcomes;
-    const contradicted = [...outcomes.contradicted].slice(-memberCountMax);
-    return {
-      partitionId,
-      sinceIndex: doubt.sinceIndex,
-      facts: factsOf(replicas, doubt),
-      contradicted,
-    };
-  });
-  storeMeta(replicas, metaKeys.doubts, encode(doubtsCodec, stored));
+  for (const { key, isFenced } of kinds) {
+    const stored = [...replicas.outcomes.doubted].flatMap(({ id: partitionId, outcomes }) => {
+      if (outcomes?.doubt?.isFenced !== isFenced || !(isFenced || outcomes.doubt.isKept)) return [];
+      const { doubt } = outcomes;
+      const contradicted = [...outcomes.contradicted].slice(-memberCountMax);
+      const facts = factsOf(replicas, doubt);
+      return { partitionId, sinceIndex: doubt.sinceIndex, facts, contradicted };
+    });
+    storeMeta(replicas, key, encode(doubtsCodec, stored));
+  }
   scheduleTurn(replicas);
 }
 
-/** Called at the start, and fences the replicas again. @throws WAL_CORRUPT */
+/** Called at the start, and fences the replicas again that were fenced. @throws WAL_CORRUPT */
 export function resumeDoubts(replicas: Replicas, meta: ReadonlyMap<string, Uint8Array>): void {
-  const bytes = meta.get(metaKeys.doubts);
-  if (bytes === undefined) return;
-  for (const stored of decodeMetadata('the doubts of replicas', () => decode(doubtsCodec, bytes))) {
-    const { partitionId, sinceIndex, contradicted } = stored;
-    const { difference, index, isTold, dissenters, outcome } = stored.facts;
-    const partition = replicas.partitions.get(partitionId);
-    replicas.outcomes.isUnstored = true;
-    if (partition === undefined || !hasOutcomes(partition)) continue;
-    const doubt = {
-      ...newDoubt(replicas, { difference, index, sinceIndex }),
-      dissenters: new Set(dissenters),
-      isTold,
-      isFenced: true,
-    };
-    doubt.outcomes.set(replicas.settings.nodeId, outcome);
-    partition.outcomes = { ...newOutcomes(), contradicted: new Set(contradicted), doubt };
-    replicas.outcomes.doubted.add(partition);
+  for (const { key, isFenced } of kinds) {
+    const bytes = meta.get(key);
+    if (bytes === undefined) continue;
+    for (const stored of decodeMetadata('the doubts of replicas', () => decode(doubtsCodec, bytes)))
+      resume(replicas, stored, isFenced);
   }
+}
+
+function resume(replicas: Replicas, stored: StoredDoubt, isFenced: boolean): void {
+  const { partitionId, sinceIndex, contradicted } = stored;
+  const { difference, index, isTold, dissenters, outcome } = stored.facts;
+  const partition = replicas.partitions.get(partitionId);
+  replicas.outcomes.isUnstored = true;
+  if (partition === undefined || !hasOutcomes(partition) || partition.outcomes?.doubt) return;
+  const doubt = {
+    ...newDoubt(replicas, { difference, index, sinceIndex }),
+    dissenters: new Set(dissenters),
+    isTold,
+    isFenced,
+    isKept: !isFenced,
+    isResumed: isFenced,
+  };
+  doubt.outcomes.set(replicas.settings.nodeId, outcome);
+  partition.outcomes = { ...newOutcomes(), contradicted: new Set(contradicted), doubt };
+  replicas.outcomes.doubted.add(partition);
 }

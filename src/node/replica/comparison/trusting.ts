@@ -12,9 +12,8 @@ import { callPeer, hasContact, peerHas, poll } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isInDoubt, isRunning, type Partition } from '../state/partition.ts';
-import { endDoubt, inDoubt } from './doubts.ts';
+import { endDoubt, inDoubt, isUndecided } from './doubts.ts';
 import { exchangeNow } from './exchanging.ts';
-import { isWorse } from './judging.ts';
 import { hasOutcomes } from './trail.ts';
 import { replicaNodes } from './verdicts.ts';
 
@@ -62,12 +61,6 @@ export const trustTopic: Topic<PartitionId, void, Replicas> = {
     if (partition !== undefined) endDoubt(replicas, partition);
   },
 };
-
-/** Differences of a kind that was harmless before do not hold anything up. */
-function isUndecided({ outcomes }: Partition): boolean {
-  const { doubt, harmless = 'untold' } = outcomes ?? {};
-  return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);
-}
 
 function isSuspect(partition: Partition): boolean {
   return isInDoubt(partition) || isUndecided(partition);

@@ -65,6 +65,10 @@ export interface Doubt {
   askCount: number;
   /** The replica answers no caller and appends nothing. */
   isFenced: boolean;
+  /** The doubt is stored although the replica is not fenced, because it may yet be. */
+  isKept: boolean;
+  /** The replica was fenced before a restart, and has forgotten the comparison that showed why. */
+  readonly isResumed: boolean;
   isLogged: boolean;
 }
 

@@ -43,6 +43,8 @@ export const metaKeys = {
   stops: 'stops',
   /** The replicas that are in doubt (`comparison/stored-doubts.ts`). */
   doubts: 'doubts',
+  /** The doubts that no comparison has decided yet, in the same form. */
+  openDoubts: 'open-doubts',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
