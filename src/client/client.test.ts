@@ -58,6 +58,14 @@ test('all attempts of a write have its key, sequence and bytes, and the age of t
   assert.deepEqual(getEventListeners(signal, 'abort'), []);
 });
 
+test('a write with a key of the application tells how long it has waited, also if no attempt has arrived', async (t) => {
+  const finish = virtualTime(t);
+  const { client, sent } = scripted([...Array<Step>(21).fill(refused), written]);
+  await finish(client.put('k', 'v', { idempotencyKey: 'order-17' }));
+  const agesMs = sent.map(({ query }) => Number(query['idempotency-age-ms']));
+  assert.deepEqual([agesMs[0], agesMs.at(-1)], [0, 2_575]);
+});
+
 test('a failed write may have committed if any attempt may have, unless the state machine has answered', async (t) => {
   const finish = virtualTime(t);
   for (const [steps, code, mayHaveCommitted, attempts] of [

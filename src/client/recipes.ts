@@ -2,7 +2,7 @@
 // commands and queries go to a node here, in batches with all other calls.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { newContext } from '../recipes/calls/context.ts';
+import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
 import { followingLink, type RemoteLink } from '../recipes/calls/following.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
@@ -18,7 +18,7 @@ import { whenAdmitted } from './core/admission.ts';
 import { checkOptions, getRules, scheduleListRules, writeRules } from './core/arguments.ts';
 import type { Request } from './core/attempts.ts';
 import { callServers } from './core/calling.ts';
-import { webClock } from './core/runtime.ts';
+import { stopwatch, webClock } from './core/runtime.ts';
 import { recipesKey } from './core/servers.ts';
 import { inSession, type Writer } from './core/sessions.ts';
 import { type Fields, fieldsIn } from './protocol/answers.ts';
@@ -73,7 +73,9 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       const timeoutMs = Math.min(options.timeoutMs ?? Infinity, writer.timeoutMs);
       if (repeatableKinds.has(call.kind)) return await write({}, { ...options, timeoutMs });
       const { idempotencyKey } = options;
-      return await whenAdmitted(writer, options, (limits) =>
+      const [waitedMs, elapsedMs] = [Math.ceil(waitedMsOf(webClock, options)), stopwatch()];
+      const keyAgeMs = (): number => waitedMs + elapsedMs();
+      return await whenAdmitted(writer, { ...options, keyAgeMs }, (limits) =>
         idempotencyKey === undefined
           ? inSession(writer, (key, sequence) => write({ idempotencyKey: key, sequence }, limits))
           : write({ idempotencyKey }, limits),

@@ -3,10 +3,13 @@
 // node does the rest.
 
 import { createHash } from 'node:crypto';
+import { clientKeyPrefix } from '../base/client-keys.ts';
 import { invalidArgument, KommanderError } from '../base/errors.ts';
 import type { Operation } from '../client/protocol/batch.ts';
 import { parseInteger, type RouteContext } from '../net/index.ts';
-import type { WriteOptions } from '../node/shared/api/calls.ts';
+import type { HandleOptions, WriteOptions } from '../node/shared/api/calls.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import { systemClock } from '../time/system-clock.ts';
 import { type Caller, fullCaller } from './caller.ts';
 
 /**
@@ -28,8 +31,14 @@ const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
  */
 const bareKey = /^[!#-~]{1,255}$/;
 
+/** The node that a request has reached, and how long it remembers an idempotency key. */
+export interface Remembering {
+  readonly node: Pick<KommanderNode, 'clock'>;
+  readonly sessionMs: number;
+}
+
 /**
- * The options of a write; none if its request has no key.
+ * The options of a write; none if its request has no key. See `onceOptions`.
  *
  * @param age the parameter `idempotency-age-ms`
  * @throws INVALID_ARGUMENT
@@ -38,7 +47,7 @@ const bareKey = /^[!#-~]{1,255}$/;
 export function parseIdempotency(
   headers: RouteContext['headers'],
   age: string | undefined,
-  sessionMs: number,
+  served: Remembering,
 ): WriteOptions {
   const given = headers['idempotency-key']?.toString();
   const name = 'idempotency-sequence';
@@ -50,14 +59,19 @@ export function parseIdempotency(
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
     throw invalidArgument('idempotency-key', message);
   }
-  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
+  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, served);
 }
 
-/** The options of a write, from fields that are checked already. @throws SESSION_EXPIRED */
+/**
+ * The options of a write, from fields that are checked already. They say when the call began, so
+ * call this before any wait.
+ *
+ * @throws SESSION_EXPIRED
+ */
 export function onceOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
-  sessionMs: number,
-): WriteOptions {
+  { node, sessionMs }: Remembering,
+): HandleOptions {
   if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {
     throw new KommanderError(
@@ -65,7 +79,11 @@ export function onceOptions(
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
-  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence };
+  // A key of the client's own is no older than its call, and so is still remembered. A key of the
+  // application may have been near its end when the call began.
+  const waitedMs = idempotencyKey.startsWith(clientKeyPrefix) ? 0 : (ageMs ?? 0);
+  const _beganMs = (node.clock ?? systemClock).monotonicMs() - waitedMs;
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs };
 }
 
 /** The options of a caller's write to `key`, with the idempotency key that the store knows. */

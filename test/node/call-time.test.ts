@@ -3,10 +3,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
+import { onceOptions } from '../../src/http/idempotency.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { drawnForRepetition } from '../../src/node/api/routing/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/routing/machine-keys.ts';
+import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
+import { testCluster } from '../../src/testing/index.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
 import type { Schema } from '../../src/typed/commands/schema.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 
@@ -87,6 +92,34 @@ test('a repetition whose key is forgotten while its schema runs does not pay aga
   assert.equal((await cluster.timed(cluster.at('a').payLater(100, payment)))[0], 'SESSION_EXPIRED');
   // No key is forgotten during this call, so it is certainly new.
   assert.equal(await cluster.drive(cluster.at('a').payLater(1, { idempotencyKey: 'next' })), 101);
+});
+
+for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unknown>>({
+  'a delayed push': (queue) => queue.push('mail', { idempotencyKey: 'mail-17', delayMs: 60_000 }),
+  'a plain push': (queue) => queue.push('mail', { idempotencyKey: 'mail-17' }),
+})) {
+  test(`${what} whose key is forgotten while its node is cut off adds no second job (slow)`, async () => {
+    await using cluster = await testCluster({ machines: { recipes: recipeMachine }, sessionMs });
+    const leaderId = await cluster.leaderOf(recipeMachine);
+    const otherId = cluster.nodeIds.find((id) => id !== leaderId) as string;
+    await using here = openRecipes(cluster.node(leaderId));
+    await using there = openRecipes(cluster.node(otherId));
+    await call(here.queue('mails'));
+    cluster.isolate(otherId);
+    const repetition = call(there.queue('mails')).catch(codeOf);
+    await cluster.advance(3 * sessionMs);
+    cluster.heal();
+    assert.equal(await repetition, 'SESSION_EXPIRED');
+    const { ready, delayed } = await here.queue('mails').counts();
+    assert.equal(ready + delayed, 1);
+  });
+}
+
+test('a request counts the wait of its client only if the application has given the key', () => {
+  const clock = { ...systemClock, monotonicMs: () => 9_000 };
+  const beganMs = (idempotencyKey: string) =>
+    onceOptions({ idempotencyKey, ageMs: 4_000 }, { node: { clock }, sessionMs: 20_000 })._beganMs;
+  assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [5_000, 9_000]);
 });
 
 test('the first command with a key outlasts an outage as any other does, and no longer (slow)', async () => {

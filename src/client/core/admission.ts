@@ -48,12 +48,20 @@ export function newAdmission(): Admission {
   };
 }
 
+/** The limits of a call, as its steps pass them on. */
+export interface Limits extends CallOptions {
+  /** For a write whose idempotency key the application has given: the time since the call began. */
+  readonly keyAgeMs?: (() => number) | undefined;
+}
+
 /** Makes a call as soon as there is room, with the rest of its time. @throws QUEUE_FULL, ABORTED */
 export async function whenAdmitted<Result>(
   { admission, timeoutMs: usualMs }: { readonly admission: Admission; readonly timeoutMs: number },
-  { signal, timeoutMs = usualMs }: CallOptions,
-  call: (limits: CallOptions & { readonly timeoutMs: number }) => Promise<Result>,
+  options: Limits & { readonly idempotencyKey?: string | undefined },
+  call: (limits: Limits & { readonly timeoutMs: number }) => Promise<Result>,
 ): Promise<Result> {
+  const { signal, timeoutMs = usualMs, idempotencyKey } = options;
+  const keyAgeMs = idempotencyKey === undefined ? undefined : (options.keyAgeMs ?? stopwatch());
   let period = admission.waiting.size === 0 ? tryEnter(admission) : undefined;
   let waitedMs = 0;
   if (period === undefined) {
@@ -64,7 +72,7 @@ export async function whenAdmitted<Result>(
   try {
     // An attempt that the time-out cuts off would make the outcome of a write unknown.
     if (waitedMs >= timeoutMs) throw crowdedOut();
-    const result = await call({ signal, timeoutMs: timeoutMs - waitedMs });
+    const result = await call({ signal, timeoutMs: timeoutMs - waitedMs, keyAgeMs });
     period.hasSucceeded = true;
     return result;
   } catch (error) {

@@ -6,7 +6,7 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
 import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
-import type { Admission } from './admission.ts';
+import type { Admission, Limits } from './admission.ts';
 import { type Batcher, joinBatch, takesBatches } from './batching.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
@@ -52,7 +52,7 @@ export interface Request<Result> {
 }
 
 /** What the attempts of a call share. */
-export interface Attempts<Result> {
+export interface Attempts<Result> extends Pick<Limits, 'keyAgeMs'> {
   readonly caller: Caller;
   readonly request: Request<Result>;
   readonly isWrite: boolean;
@@ -62,6 +62,9 @@ export interface Attempts<Result> {
   /** The attempts that are running or may have written, the oldest first. */
   readonly open: readonly ServerAttempt[];
 }
+
+/** A call that is younger is like one that has only been on the network. */
+const notableAgeMs = 1_000;
 
 export class ServerAttempt {
   readonly server: Server;
@@ -139,8 +142,13 @@ async function outcomeAlone<Result>(
   return await exchange(call, attempt, request.plainPath());
 }
 
-/** Milliseconds since the first other attempt that may have written; 0 if there is none. */
-function doubtAgeMs<Result>({ open }: Attempts<Result>, attempt: ServerAttempt): number {
+/**
+ * Milliseconds since the first other attempt that may have written; 0 if there is none. With a key
+ * of the application, an earlier call may have written, so the whole time of this call counts.
+ */
+function doubtAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: ServerAttempt): number {
+  const callAgeMs = keyAgeMs?.() ?? 0;
+  if (callAgeMs >= notableAgeMs) return callAgeMs;
   const first = open[0];
   return first === undefined || first === attempt ? 0 : first.ageMs();
 }

@@ -11,8 +11,9 @@ import {
   withoutEffect,
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
-import type { CallOptions } from '../api.ts';
+
 import { aborted, isVerdict } from '../protocol/answers.ts';
+import type { Limits } from './admission.ts';
 import {
   type Attempts,
   type Caller,
@@ -32,6 +33,7 @@ class ClientCall<Result> implements Attempts<Result> {
   readonly credentials: Readonly<Record<string, string>>;
   readonly signal: AbortSignal | undefined;
   readonly restMs: () => number;
+  readonly keyAgeMs: Limits['keyAgeMs'];
   open: readonly ServerAttempt[] = none;
   /** The result, or an error that no running attempt can change. */
   final: Result | KommanderError | undefined;
@@ -53,7 +55,7 @@ class ClientCall<Result> implements Attempts<Result> {
   /** Undefined once the call has ended. */
   resolve: ((result: Result | Promise<Result>) => void) | undefined;
 
-  constructor(caller: Caller, request: Request<Result>, options: CallOptions, token?: string) {
+  constructor(caller: Caller, request: Request<Result>, options: Limits, token?: string) {
     const { signal, timeoutMs = caller.timeoutMs } = options;
     const elapsedMs = stopwatch();
     this.caller = caller;
@@ -61,6 +63,7 @@ class ClientCall<Result> implements Attempts<Result> {
     this.isWrite = request.isWrite ?? (request.method === 'PUT' || request.method === 'DELETE');
     this.credentials = token ? { authorization: `Bearer ${token}` } : noCredentials;
     this.signal = signal;
+    this.keyAgeMs = options.keyAgeMs;
     this.restMs = () => timeoutMs - elapsedMs();
   }
 }
@@ -88,7 +91,7 @@ const lackingRoundsMax = 3;
 export function callServers<Result>(
   caller: Caller,
   request: Request<Result>,
-  options: CallOptions,
+  options: Limits,
 ): Promise<Result> {
   return new Promise((resolve) => {
     const token = tokenOf(caller);

@@ -3,8 +3,9 @@
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { CallOptions } from '../api.ts';
+
 import { aborted, timePassed } from '../protocol/answers.ts';
+import type { Limits } from './admission.ts';
 import { isToken } from './arguments.ts';
 import type { Caller } from './attempts.ts';
 import { alarm, stopwatch } from './runtime.ts';
@@ -23,8 +24,8 @@ export function tokenOf({ token }: Caller): string | PromiseLike<string> | undef
 export async function withToken<Own extends Caller, Result>(
   caller: Own,
   pending: PromiseLike<string>,
-  { signal, timeoutMs = caller.timeoutMs }: CallOptions,
-  go: (caller: Own, rest: CallOptions & { readonly timeoutMs: number }) => Promise<Result>,
+  { signal, timeoutMs = caller.timeoutMs, keyAgeMs }: Limits,
+  go: (caller: Own, rest: Limits & { readonly timeoutMs: number }) => Promise<Result>,
 ): Promise<Result> {
   const elapsedMs = stopwatch();
   const { promise, resolve, reject } = Promise.withResolvers<string>();
@@ -36,7 +37,7 @@ export async function withToken<Own extends Caller, Result>(
     const message = `option token has given no token (${messageOf(cause)}); nothing was sent`;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED', cause });
   });
-  const rest = { signal, timeoutMs: Math.max(1, timeoutMs - elapsedMs()) };
+  const rest = { signal, timeoutMs: Math.max(1, timeoutMs - elapsedMs()), keyAgeMs };
   return await go({ ...caller, token: checked(token) }, rest);
 }
 

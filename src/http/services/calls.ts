@@ -104,7 +104,7 @@ async function runOperation(
     throw invalidArgument('idempotencyKey', `${name} is a command, and needs "idempotencyKey"`);
   const commit = await runCommand(
     admitted,
-    onceOptions(operation, state.sessionMs),
+    onceOptions(operation, state),
     operation.waitForMessages,
   );
   const hint = service.leaders.hintOf(commit.partitionId);

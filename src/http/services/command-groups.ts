@@ -83,7 +83,7 @@ export async function writeGroup(
   group: CommandGroup,
 ): Promise<CommandGroupOutcome> {
   const { access, served } = service;
-  const once: HandleOptions = onceOptions(group, served.sessionMs);
+  const once: HandleOptions = onceOptions(group, served);
   const time = new CallTime(access.owner.timing, once);
   checkRange(service, group);
   const writing = {

@@ -26,7 +26,7 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
     return { status: 200, body: `${answerText(await runQuery(admitted, options), plainJson)}\n` };
   }
   const parameters = parseQuery(query, ['idempotency-age-ms', 'wait-for-messages']);
-  const once = parseIdempotency(headers, parameters['idempotency-age-ms'], state.sessionMs);
+  const once = parseIdempotency(headers, parameters['idempotency-age-ms'], state);
   const { 'wait-for-messages': wait = 'false' } = parameters;
   if (wait !== 'true' && wait !== 'false')
     throw invalidArgument('wait-for-messages', 'wait-for-messages must be true or false');

@@ -20,7 +20,7 @@ const writeOptions: Readonly<Record<keyof HandleOptions, true>> = {
   retry: true,
   idempotencyKey: true,
   _fingerprint: true,
-  _ageMs: true,
+  _beganMs: true,
   _hasCaller: true,
   ifRangeVersion: true,
   sequence: true,

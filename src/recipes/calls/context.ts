@@ -17,6 +17,31 @@ export interface RecipeWriteOptions extends WaitOptions {
   readonly idempotencyKey?: string;
 }
 
+/** When a call with an idempotency key began, on the monotonic clock of its link. */
+const beganMs: unique symbol = Symbol('beganMs');
+
+interface DatedOptions extends RecipeWriteOptions {
+  readonly [beganMs]?: number;
+}
+
+/**
+ * Notes when a call began that does something else before it writes, because its idempotency key
+ * may be forgotten meanwhile. The note survives a spread, and no check of options sees it.
+ */
+export function dated<Options extends RecipeWriteOptions | undefined>(
+  clock: Clock,
+  options: Options,
+): Options {
+  if (options?.idempotencyKey === undefined) return options;
+  return { [beganMs]: clock.monotonicMs(), ...options };
+}
+
+/** Milliseconds since `dated` was first called for these options; 0 if it was not. */
+export function waitedMsOf(clock: Clock, options: DatedOptions | undefined): number {
+  const sinceMs = options?.[beganMs];
+  return sinceMs === undefined ? 0 : clock.monotonicMs() - sinceMs;
+}
+
 /** All that the recipes need of a node, or of a client of the HTTP API. */
 export interface Link {
   /** Names the holder of a lease: the id of the node, or of the client. */

@@ -3,7 +3,7 @@
 
 import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
-import { ask, type Context, checkWrite, type RecipeWriteOptions, send } from './context.ts';
+import { ask, type Context, checkWrite, dated, type RecipeWriteOptions, send } from './context.ts';
 
 /** Whether the partition has version 2. The name is only for permissions. */
 export const switched: Operation<{ name: string }, boolean> = operation(
@@ -21,9 +21,10 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
 ): Promise<boolean> {
   command.check(fields);
   checkWrite(options);
+  const once = dated(context.clock, options);
   const { idempotencyKey: _, ...limits } = options ?? {};
   const asking = ask(context, switched, { name: fields.name }, limits);
-  return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, options));
+  return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, once));
 }
 
 /** A replica of an earlier release does not know the query. */

@@ -91,7 +91,7 @@ async function runCall(
   const recipes = service.recipes.context();
   let result: unknown;
   if (isCommand) {
-    const once = scopedOptions(caller, call.name, onceOptions(operation, service.sessionMs));
+    const once = scopedOptions(caller, call.name, onceOptions(operation, service));
     result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...once });
   } else if (unlike === undefined || waitMs === undefined) {
     result = await recipes.query(call, { consistency, maxStalenessMs } as ReadOptions);

@@ -52,7 +52,7 @@ function routeOf(access: 'read' | 'write', names: readonly string[], action: Act
         throw invalidArgument('name', `the name must be 1 to ${nameCharsMax} characters`);
       caller.check(access, { key: name });
       const parameters = parseQuery(context.query, names);
-      const given = parseIdempotency(headers, parameters['idempotency-age-ms'], service.sessionMs);
+      const given = parseIdempotency(headers, parameters['idempotency-age-ms'], service);
       const once = scopedOptions(caller, name, given);
       const read = parseConsistency(parameters, 'linearizable');
       const recipes = service.recipes.context();

@@ -8,7 +8,7 @@ import {
   type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
-import type { Context, Link, RecipeWriteOptions } from '../calls/context.ts';
+import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
 import { ofEarlierRelease } from '../calls/switching.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
@@ -33,6 +33,13 @@ export function linkOf(
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, { ...options, retry: true });
+
+  /** Tells the node when the call began, unless the HTTP port has done that. */
+  function begun(options: RecipeWriteOptions | undefined): RecipeWriteOptions | undefined {
+    if (options?.idempotencyKey === undefined) return options;
+    const began = { _beganMs: (node.clock ?? clock).monotonicMs() - waitedMsOf(clock, options) };
+    return { ...began, ...options };
+  }
 
   /** A replica of an earlier release would stop at a command of a later version, or skip it. */
   async function switchFirst(
@@ -68,7 +75,8 @@ export function linkOf(
     partition,
     clock,
     ownerId: node.nodeId,
-    write: (call, options) => (neededBy(call) <= reached ? replicate : switchFirst)(call, options),
+    write: (call, options) =>
+      (neededBy(call) <= reached ? replicate : switchFirst)(call, begun(options)),
     query: (call, options) => partition.query('run', call, options),
     // A write may find memory later, but a replica that had no memory for its snapshot stays
     // stopped.

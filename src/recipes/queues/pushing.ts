@@ -3,7 +3,7 @@
 // command, which costs the replicas far less than one each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
-import { ask, ignoreFailure, send, writeOptions } from '../calls/context.ts';
+import { ask, dated, ignoreFailure, send, writeOptions } from '../calls/context.ts';
 import { switched } from '../calls/switching.ts';
 import { isJson, isKommanderError } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
@@ -54,7 +54,7 @@ export async function pushJob(context: Context, job: Pushed, given?: PushOptions
     }
   }
   writeGathered(context, pushes, name);
-  return pushAlone(context, job, settings, limits);
+  return pushAlone(context, job, settings, dated(context.clock, limits));
 }
 
 async function pushAlone(

@@ -13,7 +13,12 @@ import { serviceHandle } from '../../node/api/routing/service-handles.ts';
 import type { Owner } from '../../node/api/routing/typed-handles.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
-import type { CommitResult, ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
+import type {
+  CommitResult,
+  HandleOptions,
+  ReadOptions,
+  WriteOptions,
+} from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode, LogHold, OwnNode } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
@@ -25,7 +30,7 @@ import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';
 import { aborted } from '../../node/shared/wait.ts';
-import type { Timestamp } from '../../ports/clock.ts';
+import type { Clock, Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type {
@@ -197,7 +202,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
 }
 
 function write<Name extends keyof WritingMethods>(
-  { thread, machines: { results }, telemetry }: Parts,
+  { thread, machines: { results }, telemetry, settings }: Parts,
   name: Name,
   given: Parameters<Methods[Name]>,
 ): Promise<CommitResult> {
@@ -208,7 +213,8 @@ function write<Name extends keyof WritingMethods>(
       (step, ...facts) => void Reflect.apply(trace[step], trace, facts),
     );
   const batch = results.beginWrite();
-  const sending: Promise<SentCommit> = thread.call(name, given, steps);
+  const sent = given.map((each) => dated(settings.clock, each)) as typeof given;
+  const sending: Promise<SentCommit> = thread.call(name, sent, steps);
   const outcome = sending.then(
     (sent) => {
       try {
@@ -225,6 +231,16 @@ function write<Name extends keyof WritingMethods>(
   if (trace === undefined || steps === undefined) return outcome;
   outcome.then(trace.succeed, trace.fail);
   return outcome.finally(() => thread.channel.unregister(steps));
+}
+
+/**
+ * Notes in the options of a write when it began, because its idempotency key may be forgotten while
+ * the node's thread is busy. The threads of a process share their monotonic clock.
+ */
+function dated(clock: Clock, argument: unknown): unknown {
+  const options = argument as HandleOptions | undefined;
+  if (options?.idempotencyKey === undefined) return argument;
+  return { _beganMs: clock.monotonicMs(), ...options, signal: options.signal };
 }
 
 function routeAt(parts: Parts, hash: number): Route {

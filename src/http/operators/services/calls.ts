@@ -55,7 +55,7 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
   const given = inputIn(utf8Bytes(input));
   if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
-  const json = await call(given, onceOptions(asked, served.sessionMs)).then(
+  const json = await call(given, onceOptions(asked, served)).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {
       if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;

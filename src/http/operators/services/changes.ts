@@ -43,7 +43,7 @@ export async function applyRows(served: Served, context: HttpContext): Promise<A
   if (storageOf(access.versions.newest.definition)?.tools === undefined)
     throw invalidArgument('service', `"${service}" has no tables`);
   const changes = changesIn(asked.changes);
-  const once = onceOptions(asked, served.sessionMs);
+  const once = onceOptions(asked, served);
   const range = access.keys.ranges().find(({ endHash }) => fromHash < endHash);
   if (range === undefined || range.rangeVersion < rangeVersion)
     throw new KommanderError('this node does not know the range of the plan yet; try again', {

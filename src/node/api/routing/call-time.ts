@@ -1,6 +1,6 @@
 // The time of a call that waits before it reaches the node: for its schema, for its partitions, or
 // for their version. Each wait passes the options on with what is left of the timeout. A call with
-// an idempotency key also carries its age, because its key may be forgotten while it waits.
+// an idempotency key also says when it began, because its key may be forgotten while it waits.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
@@ -47,9 +47,9 @@ export class CallTime<Options extends WaitOptions | undefined> {
   /** The options for the next step of the call. */
   rest(): Options {
     if (this.#timeoutMs === undefined || this.#spentMs < 1) return this.#options;
-    const { idempotencyKey, _ageMs = 0 }: HandleOptions = this.#options ?? {};
+    const { idempotencyKey, _beganMs = this.#beganMs }: HandleOptions = this.#options ?? {};
     const rest = { ...this.#options, timeoutMs: Math.max(1, this.restMs) };
-    return idempotencyKey === undefined ? rest : { ...rest, _ageMs: _ageMs + this.#spentMs };
+    return idempotencyKey === undefined ? rest : { ...rest, _beganMs };
   }
 
   /**

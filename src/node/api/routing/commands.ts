@@ -241,7 +241,7 @@ function writeOptionsOf(
   call: Call,
   options: HandleOptions,
 ): HandleOptions {
-  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _ageMs } = options;
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _beganMs } = options;
   const _fingerprint = idempotencyKey === undefined ? undefined : fingerprintOf(call, given, input);
   const all = {
     timeoutMs,
@@ -251,7 +251,7 @@ function writeOptionsOf(
     sequence,
     ifRangeVersion,
     _fingerprint,
-    _ageMs,
+    _beganMs,
     _hasCaller: call.caller !== undefined,
   };
   // The node refuses a misspelt name, and warns of any other.

@@ -83,14 +83,20 @@ function newSession(api: Api): OwnSession {
 }
 
 /** The time at which the call began. */
-export function firstStamp({ replicas, time }: Api, { partitionId, write }: SessionWrite): number {
-  const ageMs = write.once?.ageMs ?? 0;
+export function firstStamp(api: Api, { partitionId, write }: SessionWrite): number {
+  const { replicas, time } = api;
+  const ageMs = ageMsOf(api, write);
   // Stamps from a wrong clock may have raised `forgottenStamp` above the time. But for an old call,
   // the end of its own key may have done that.
   const ledger =
     ageMs < graceMs(replicas) ? replicas.partitions.get(partitionId)?.ledger : undefined;
   const stamp = time.hybrid.now() - Math.ceil(ageMs * timestampsPerMs);
   return Math.max((ledger?.forgottenStamp ?? 0) + 1, stamp);
+}
+
+/** How long the call has waited before it came to its session. */
+function ageMsOf(api: Api, { once }: Write): number {
+  return once?.beganMs === undefined ? 0 : Math.max(0, nowMs(api) - once.beganMs);
 }
 
 export function addCommands(commands: ProposalInput[], { payloads }: Write): void {
@@ -119,7 +125,7 @@ async function writeIn(api: Api, session: OwnSession, call: SessionWrite): Promi
     limits: write,
   };
   const isKeyed = write.once?.idempotencyKey !== undefined;
-  const begunMs = nowMs(api) - (write.once?.ageMs ?? 0);
+  const begunMs = nowMs(api) - ageMsOf(api, write);
   for (let stamp = firstStamp(api, call); ; ) {
     const request = stampedRequest(api, session, stamp, call);
     const submission = new Submission(api, request, routing);

@@ -10,7 +10,7 @@ const defaultTicketMs = 60_000;
 export const retried: Once = {
   idempotencyKey: undefined,
   fingerprint: undefined,
-  ageMs: 0,
+  beganMs: undefined,
   ifRangeVersion: undefined,
   sequence: 0,
   ticketMs: undefined,
@@ -25,7 +25,7 @@ export function checkedOnce(options: HandleOptions): Once | undefined {
     throw badArgument('idempotencyKey', `it must be a text of 1 to ${keyBytesMax} bytes`);
   if (sequence !== undefined && (idempotencyKey === undefined || !isWhole(sequence, 0)))
     throw badArgument('sequence', 'it must be a whole number from 0, and needs an idempotencyKey');
-  const { ifRangeVersion, _ageMs } = options;
+  const { ifRangeVersion, _beganMs } = options;
   if (ifRangeVersion !== undefined && (idempotencyKey === undefined || !isWhole(ifRangeVersion, 0)))
     throw badArgument(
       'ifRangeVersion',
@@ -48,7 +48,7 @@ export function checkedOnce(options: HandleOptions): Once | undefined {
   return {
     idempotencyKey,
     fingerprint: _fingerprint && new Uint8Array(_fingerprint),
-    ageMs: Math.max(0, Number(_ageMs) || 0),
+    beganMs: Number.isFinite(_beganMs) ? _beganMs : undefined,
     ifRangeVersion,
     sequence: sequence ?? 0,
     ticketMs: autoCommit ? undefined : (ticketMs ?? defaultTicketMs),

@@ -18,8 +18,8 @@ export interface Write extends WaitLimits {
 export interface Once {
   readonly idempotencyKey: string | undefined;
   readonly fingerprint: Uint8Array | undefined;
-  /** How long the call had waited when it reached the node. */
-  readonly ageMs: number;
+  /** When the call began, on the monotonic clock. Undefined: just now. */
+  readonly beganMs: number | undefined;
   readonly ifRangeVersion: number | undefined;
   readonly sequence: number;
   /** Undefined unless it opens a ticket. */

@@ -70,8 +70,11 @@ export interface WriteOptions extends ReplicateOptions {
 export interface HandleOptions extends WriteOptions {
   /** Stands for the write when two calls with one `idempotencyKey` are compared. */
   readonly _fingerprint?: Uint8Array | undefined;
-  /** How long a call with an `idempotencyKey` has waited before it reaches the node. */
-  readonly _ageMs?: number | undefined;
+  /**
+   * When a call with an `idempotencyKey` began, on the node's monotonic clock. Its key may be
+   * forgotten while it waits, so whatever waits before the write sets this first, unless it is set.
+   */
+  readonly _beganMs?: number | undefined;
   /** An entry names its caller, which needs the feature `callers`. */
   readonly _hasCaller?: boolean;
 }

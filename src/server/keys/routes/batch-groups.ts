@@ -21,17 +21,17 @@ export async function writeGroup(
   caller: Caller,
   group: Group,
 ): Promise<GroupOutcome | { readonly moved: true }> {
-  const { node, sessionMs } = store;
+  const { node } = store;
   const commands = group.writes.map(commandOf);
   const keys = commands.map(({ key }) => key);
   for (const key of keys) caller.check('write', { key });
+  const once = scopedOptions(caller, keys[0] ?? '', onceOptions(group, store));
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
   if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});
   const freed = whenFree(store, keys);
   if (freed !== undefined) await freed;
   checkRange(store, keys, group.rangeVersion);
   const entries = commands.map((each) => ({ type: commandEntryType, data: encodeWrite(each) }));
-  const once = scopedOptions(caller, keys[0] ?? '', onceOptions(group, sessionMs));
   const options = { ...once, ifRangeVersion: group.rangeVersion };
   try {
     return outcomeOf(commands, await node.route(keys[0] ?? '').replicate(entries, options));

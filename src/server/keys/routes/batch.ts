@@ -62,7 +62,7 @@ async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<
 }
 
 function write({ store, context }: Batch, operation: Operation): Promise<RoutedCommit> {
-  const once = onceOptions(operation, store.sessionMs);
+  const once = onceOptions(operation, store);
   return writeKey(store, commandOf(operation), scopedOptions(context.caller, operation.key, once));
 }
 

@@ -14,10 +14,10 @@ import { commitTransaction } from './transacting.ts';
 import { parseTransaction } from './transaction-body.ts';
 
 export async function runTransaction(store: ServedKeys, context: HttpContext): Promise<Answer> {
-  const { node, sessionMs } = store;
+  const { node } = store;
   const { caller, headers, signal } = context;
   const query = parseQuery(context.query, ['idempotency-age-ms']);
-  const once = parseIdempotency(headers, query['idempotency-age-ms'], sessionMs);
+  const once = parseIdempotency(headers, query['idempotency-age-ms'], store);
   const transaction = parseTransaction(jsonOf(await context.readBody(transactionBytesMax)));
   const keys = keysOf(transaction);
   const writes = [...transaction.success, ...transaction.failure].filter(

@@ -39,13 +39,13 @@ export async function deleteValue(store: ServedKeys, context: HttpContext): Prom
 }
 
 function writeOf(
-  { sessionMs }: ServedKeys,
+  store: ServedKeys,
   context: HttpContext,
   names: readonly (typeof putNames)[number][],
 ): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly terms: WriteTerms } {
   const { key, parameters } = parseKeyed(context, names);
   context.caller.check('write', { key });
-  const once = parseIdempotency(context.headers, parameters['idempotency-age-ms'], sessionMs);
+  const once = parseIdempotency(context.headers, parameters['idempotency-age-ms'], store);
   const options = {
     forward: parseForward(parameters.forward),
     signal: context.signal,
