@@ -10,6 +10,7 @@ import { folder } from './support/backups.ts';
 import { releases } from './upgrades/releases.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
+import { assertPostingsWhole } from './upgrades/stored-postings.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
 
@@ -26,10 +27,17 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   'e6bd94c/library-segment': assertServicesWhole,
   'e6bd94c/library-sqlite': assertServicesWhole,
   'e6bd94c/server-segment': assertLeasesWhole,
+  '7c0c24c/library-segment': assertPostingsWhole,
+  '7c0c24c/library-sqlite': assertPostingsWhole,
 };
 
 /** The one archive of each release that every run of the tests opens. */
-const quickNames = ['98b10a7/segment', 'e37f017/library-segment', 'e6bd94c/library-segment'];
+const quickNames = [
+  '98b10a7/segment',
+  'e37f017/library-segment',
+  'e6bd94c/library-segment',
+  '7c0c24c/library-segment',
+];
 
 test('every release has one archive in the quick tests, and every archive has a check', () => {
   const quick = Object.keys(checks).filter((name) => quickNames.includes(name));

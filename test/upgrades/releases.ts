@@ -14,6 +14,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['98b10a7', 1],
   ['e37f017', 5],
   ['e6bd94c', 6],
+  ['7c0c24c', 7],
 ]);
 
 const root = join(import.meta.dirname, '../..');
