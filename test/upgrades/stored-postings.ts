@@ -136,7 +136,7 @@ async function assertPostings(
   }
 }
 
-/** Exactly the remaining steps run. One that had begun keeps its key, and an undo gets its result. */
+/** Exactly the remaining steps run. A begun one keeps its key, and an undo gets its result. */
 async function assertRunsGoOn(
   node: KommanderNode,
   { order, part }: Application,

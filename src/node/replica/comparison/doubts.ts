@@ -126,7 +126,7 @@ export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
   partition.outcomes = undefined;
 }
 
-/** Whether a doubt waits for its comparison. A kind of difference that was harmless before does not. */
+/** Whether a doubt waits for its comparison, unless its kind of difference was harmless before. */
 export function isUndecided({ outcomes }: Partition): boolean {
   const { doubt, harmless = 'untold' } = outcomes ?? {};
   return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);

@@ -106,7 +106,7 @@ export function judge(
   // were given the outcomes of both, neither is a measure for the other.
   const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
   if (!doubt.isTold || isMutual) return 'open';
-  // A third replica would tell, but this one must not give wrong answers for as long as that is away.
+  // A third replica would tell, but this one must not give wrong answers while that one is away.
   const compared = groups.flat();
   const isThirdNear = circle.reachable.some((nodeId) => !compared.includes(nodeId));
   return isThirdNear && !isChecked ? 'open' : 'fenced';

@@ -61,7 +61,7 @@ export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
   return { difference, index, isTold, dissenters: [...dissenters], outcome };
 }
 
-/** Open doubts have a key of their own, because release 0.4.0 takes every stored one for a fence. */
+/** Open doubts have a key of their own, because release 0.4.0 takes all others for fences. */
 const kinds = [
   { key: metaKeys.doubts, isFenced: true },
   { key: metaKeys.openDoubts, isFenced: false },
