@@ -94,7 +94,7 @@ export function applicationMachine(
     checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) {
-    Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
+    Object.assign(typed, { observe: settings.logger, clock: settings.clock, onBug, checkHeap });
     typed.machines = [...settings.machines, ['', settings.stateMachine]];
     typed.watch = new MachineWatch(settings);
     if (!settings.compareReplicas) typed.hasher = undefined;

@@ -35,6 +35,8 @@ export interface Instance<State> {
   readonly hasUnsent?: () => boolean;
   /** The last message that came after `thresholds.messageHops` others, and its entry's time. */
   longChain?: { readonly command: string; readonly hops: number; readonly timeMs: number };
+  /** The node's clock, for time limits. No command may depend on it. */
+  clock?: Clock;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

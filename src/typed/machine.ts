@@ -20,6 +20,7 @@ import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
 import { placedCommands } from './service/messages/addresses.ts';
+import { SchemaRunner } from './service/messages/schema-runner.ts';
 import { lacksRoom } from './service/messages/sending.ts';
 import { OutcomeHasher } from './service/outcome-hashes.ts';
 import type {
@@ -169,7 +170,8 @@ function stateMachineOf(
   };
   const store: ServiceStore =
     storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
-  const replica: Replica = { versions, store, instance, failedTimers: {} };
+  const schemas = new SchemaRunner(versions, store);
+  const replica: Replica = { versions, store, instance, failedTimers: {}, schemas };
   // The library's own machines are the same code on all nodes of a release.
   const isCompared = store.methods.stateDigest !== undefined && !newest.definition.builtIn;
   const ownHasher = new OutcomeHasher(store);

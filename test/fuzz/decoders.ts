@@ -61,7 +61,6 @@ export const notFuzzed: Readonly<Record<string, string>> = {
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
   'node/api/messages/relay.ts#read': 'not from bytes: it asks a query',
   'node/api/routing/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
-  'typed/service/messages/outbox.ts#parsedFor': 'not from bytes: it runs a schema',
   'node/api/routing/queries.ts#read': 'not from bytes: it asks a query',
   'typed/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',

@@ -16,7 +16,7 @@ import {
   encodeMessageStep,
   messagesType,
 } from '../../typed/service/messages/formats.ts';
-import { parsedFor } from '../../typed/service/messages/outbox.ts';
+import { awaited, parsing } from '../../typed/service/messages/parsing.ts';
 import type { Versions } from '../../typed/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
@@ -33,7 +33,7 @@ export async function translated(
     const messages = await Promise.all(
       relayed.messages.map(async (each) =>
         isMeant({ ...each, lastVersion: relayed.lastVersion }, from)
-          ? await parsedFor(to, each)
+          ? await awaited(parsing(to, each))
           : { ...each, ...held },
       ),
     );

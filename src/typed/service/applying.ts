@@ -33,6 +33,7 @@ import { countOtherKeys } from './keys.ts';
 import { isUpgraded, upgradeMarks } from './marks.ts';
 import { decodeMessageStep, type MessageStep, messagesType } from './messages/formats.ts';
 import { allHeld, applyMessageStep } from './messages/receiving.ts';
+import type { SchemaRunner } from './messages/schema-runner.ts';
 import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
 import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
@@ -52,6 +53,7 @@ export interface Replica {
   readonly store: ServiceStore;
   readonly instance: Instance<object>;
   readonly failedTimers: FailedTimers;
+  readonly schemas: SchemaRunner;
   /**
    * A consumer has asked for what only an upgraded journal has. It tells the leader, not the state.
    */

@@ -146,6 +146,7 @@ export class Context implements CommandContext {
         onRefusal,
         tag,
         hops: cause && cause.hops + 1,
+        version: option && (target as { readonly _version?: number })._version,
       };
       this.#add({ kind: 'send', service, message }, input.length);
     };

@@ -27,20 +27,25 @@ export function failedEventOf({ key, data, timeMs: failedAtMs }: JournalRecord):
   return { ...contentOf({ ...record, key }, id), id, attempt, error, failedAtMs };
 }
 
+interface Settling {
+  readonly consumer: string;
+  readonly id: string;
+  readonly isRetried: boolean;
+  /** Throws why the record must stay as it is. */
+  readonly check?: ((record: JournalRecord) => Promise<void>) | undefined;
+}
+
 /** @returns whether there was such an event */
 export async function settleFailed(
   journals: Journals,
-  {
-    consumer,
-    id,
-    isRetried,
-  }: { readonly consumer: string; readonly id: string; readonly isRetried: boolean },
+  { consumer, id, isRetried, check }: Settling,
 ): Promise<boolean> {
   let isFound = false;
   await journals.forEach(allHashes, async (range) => {
     const [record] = await failedIn(journals, range, { consumer, id, limit: 1 });
     if (record === undefined) return;
     isFound = true;
+    await check?.(record);
     const { position, key } = record;
     await journals.write(range, { kind: 'settle', name: consumer, position, key, isRetried });
   });

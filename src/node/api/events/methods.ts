@@ -6,7 +6,7 @@ import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
 import { failedName } from '../../../typed/service/messages/formats.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
-import { failedMessageOf } from '../messages/failed.ts';
+import { checkRetry, failedMessageOf } from '../messages/failed.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-access.ts';
 import type { Owner } from '../routing/typed-handles.ts';
@@ -38,7 +38,10 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     return async (machine, consumer, id, options) => {
       if (!isName(consumer)) throw badArgument('consumer', consumer);
       if (typeof id !== 'string') throw badArgument('id', id);
-      return await settleFailed(journalsOf(machine, options), { consumer, id, isRetried });
+      const journals = journalsOf(machine, options);
+      const isMessage = isRetried && consumer === failedName;
+      const check = isMessage ? checkRetry.bind(undefined, journals.access) : undefined;
+      return await settleFailed(journals, { consumer, id, isRetried, check });
     };
   }
   async function failedOf(

@@ -138,17 +138,23 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
 function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
   const { held, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
+  // A hash that waits for a schema needs no further attempt: the schema's end sends the next batch.
+  const pending = new Map<number, number>();
   let [through, roomBytes] = [0, stepBytesOf(api)];
   for (const message of recipient.queue) {
     const { position, fromHash } = message;
-    const isHeld = held.has(fromHash) || message.firstVersion > version;
+    const isPending =
+      pending.has(fromHash) || relay.parsing.has(message) || relay.unparsed.has(message);
+    const isHeld = isPending || held.has(fromHash) || message.firstVersion > version;
     if (!isHeld) roomBytes -= Buffer.byteLength(JSON.stringify(message));
     const isFull =
       messages.length >= messageLimits.countMax || (roomBytes < 0 && messages.length > 0);
-    if (position > through && (isFull || held.size >= heldCountMax)) break;
+    if (position > through && (isFull || held.size + pending.size >= heldCountMax)) break;
     through = position;
     if (!isHeld) messages.push(message);
-    else if (!held.has(fromHash)) {
+    else if (held.has(fromHash) || pending.has(fromHash)) continue;
+    else if (isPending) pending.set(fromHash, position);
+    else {
       held.set(fromHash, position);
       postpone(api, relay, recipient, `it runs version ${version}, which lacks ${message.command}`);
     }
@@ -156,7 +162,7 @@ function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefi
   if (messages.length === 0) return undefined;
   const positions = evenSpans(0);
   advance(positions, relay.range, through);
-  for (const [hash, first] of held)
+  for (const [hash, first] of [...held, ...pending])
     update(positions, hashRange(hash), (old) => Math.min(old, first - 1));
   const { service, space, unsentBytes } = relay;
   return { kind: 'batch', service, space, positions, unsentBytes, range, lastVersion, messages };

@@ -1,15 +1,37 @@
-// Lists the messages that have failed without an answer. They are kept as failed events are.
+// Lists the messages that have failed without an answer, and checks their retries. They are kept as
+// failed events are.
 
+import { invalidArgument } from '../../../base/errors.ts';
 import { causeIn } from '../../../typed/commands/kept-cause.ts';
 import { decodeValue } from '../../../typed/service/formats.ts';
 import type { Message } from '../../../typed/service/messages/formats.ts';
 import type { FailedMessageData } from '../../../typed/service/messages/receiving.ts';
+import { isConverted } from '../../../typed/service/messages/schema-runner.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { FailedMessage } from '../../shared/index.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
 
 export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord): FailedMessage {
   const { id, from, error: code, details, record } = JSON.parse(data) as FailedMessageData;
   const { command, input } = JSON.parse(record.data) as Message;
   const refusal = { code, details: causeIn(details) };
   return { id, from, key, command, input: decodeValue(input), refusal, failedAtMs };
+}
+
+/**
+ * A retried message comes from its receiver, so the relay cannot tell whether the first sender had
+ * converted its input. It has looked at that only if the schema has taken the message before.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export async function checkRetry(access: ServiceAccess, { data }: JournalRecord): Promise<void> {
+  const { error, record } = JSON.parse(data) as FailedMessageData;
+  if (error !== 'INVALID_ARGUMENT') return;
+  const { command, input } = JSON.parse(record.data) as Message;
+  const schema = access.versions.newest.commands.get(command)?.options?.input;
+  if (!(await isConverted(schema, input, access.owner.timing.clock))) return;
+  throw invalidArgument(
+    'id',
+    `the message is not retried, because the schema of ${command} would convert a value that its sender may have converted already; deploy a schema that only checks it, or call the command yourself and remove the message`,
+  );
 }

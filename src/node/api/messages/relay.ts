@@ -10,25 +10,16 @@ import {
   plainHashes,
   spaceOfHash,
 } from '../../../cluster/hash-ranges.ts';
-import type { Answer } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
-import { encodeRequest } from '../../../typed/service/formats.ts';
 import {
   encodeMessageStep,
   messageLimits,
   messagesType,
   type Relayed,
 } from '../../../typed/service/messages/formats.ts';
-import {
-  type OutboxPage,
-  type OutboxRequest,
-  outboxCall,
-  type Receiver,
-} from '../../../typed/service/messages/outbox.ts';
-import { dataCodec } from '../../../typed/table/data-codec.ts';
+import type { OutboxPage, Receiver } from '../../../typed/service/messages/outbox.ts';
 import {
   checkedWrite,
-  isAtVersion,
   isLed,
   type Partition,
   partitionMoved,
@@ -39,6 +30,7 @@ import { factoryOf, nowMs, spaceOfName, Waits } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
 import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts';
+import { pageOf, parsedLater } from './outbox.ts';
 
 /** Called when a leader has applied entries, among them the first one of its term. */
 export function relayMessages(api: Api, partition: Partition): void {
@@ -74,6 +66,8 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
     reading: 'failed',
     unsettled: new Map(),
     answered: new Set(),
+    unparsed: new Map(),
+    parsing: new Map(),
     recipients: new Map(),
     delivered: [],
     isForgetting: false,
@@ -96,6 +90,7 @@ export function tickRelays(api: Api): void {
     if (relay.reading === 'failed' || isSweep) void read(api, relay, isSweep);
     for (const recipient of recipients.values())
       if (isDue(api, recipient)) send(api, relay, recipient);
+    parsePending(api, relay);
     if (delivered.length > 0) void forget(api, relay);
     else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
       relays.delete(partition.id);
@@ -134,6 +129,7 @@ export async function read(api: Api, relay: Relay, isSweep = false): Promise<voi
       const page = await pageOf(api, relay, watched);
       for (const at of page.gone) noteSettled(relay, watched[at] as Relayed);
       for (const each of page.messages) enqueue(api, relay, each);
+      parsePending(api, relay);
       relay.service = page.service;
       relay.unsentBytes = page.unsentBytes;
       relay.position = page.through;
@@ -158,26 +154,6 @@ function nextWatched({ answered }: Relay): Relayed[] {
   return watched;
 }
 
-/** A page counts only if the state had the range of the relay throughout. */
-async function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
-  const { partition, position: after, range } = relay;
-  const { applied } = partition.ranging;
-  const check = (): void => {
-    const isSame = partition.ranging.applied === applied && range.endHash > 0;
-    if (!isSame || !isAtVersion(partition, routedVersion(api.replicas, partition.id)))
-      throw partitionMoved(partition.id);
-  };
-  const request: OutboxRequest = {
-    after,
-    watched: watched.map(({ position, from }) => ({ position, key: from })),
-  };
-  const call = { name: outboxCall, key: '', firstVersion: 1, lastVersion: 1, inputs: [request] };
-  check();
-  const bytes = await partition.machine?.query?.(encodeRequest(call, 0));
-  check();
-  return JSON.parse((dataCodec.decode(bytes as Uint8Array) as Answer)[1] as string) as OutboxPage;
-}
-
 function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]): void {
   const { map, range, unsettled } = relay;
   const { from, key } = given.message;
@@ -187,13 +163,54 @@ function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]):
   const message = { ...given.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
   const recipient = given.receiver && recipientOf(api, relay, given.receiver, message.hash);
-  recipient?.queue.add(message);
-  if (
-    recipient !== undefined &&
-    message.firstVersion > recipient.version &&
-    recipient.retryTick === undefined
-  )
+  if (recipient === undefined) return;
+  recipient.queue.add(message);
+  if (given.isPending) relay.unparsed.set(message, recipient);
+  else noteVersion(recipient, message);
+}
+
+function noteVersion(recipient: Recipient, message: Relayed): void {
+  if (message.firstVersion > recipient.version && recipient.retryTick === undefined)
     recipient.early = message;
+}
+
+/** Begins the asynchronous schemas of the oldest messages, as many at a time as a page has. */
+function parsePending(api: Api, relay: Relay): void {
+  const { unparsed, parsing } = relay;
+  for (const [message, recipient] of unparsed) {
+    if (parsing.size === messageLimits.countMax) return;
+    unparsed.delete(message);
+    parsing.set(message, recipient);
+    void awaitSchemas(api, relay, { recipient, message });
+  }
+}
+
+/** Never rejects: the next tick tries again. */
+async function awaitSchemas(
+  api: Api,
+  relay: Relay,
+  { recipient, message }: { readonly recipient: Recipient; readonly message: Relayed },
+): Promise<void> {
+  try {
+    const parsed = await parsedLater(api, relay, message);
+    if (parsed === null) {
+      // An earlier leader has delivered it.
+      recipient.queue.delete(message);
+      noteSettled(relay, message);
+      settleWaits(relay);
+    } else noteVersion(recipient, Object.assign(message, parsed));
+  } catch (error) {
+    relay.unparsed.set(message, recipient);
+    return noteFailure(api, relay, error);
+  } finally {
+    relay.parsing.delete(message);
+  }
+  if (!isCurrent(api, relay)) return;
+  parsePending(api, relay);
+  // A long queue is not searched for a message that cannot leave yet.
+  for (const [{ fromHash, position }, to] of relay.parsing)
+    if (to === recipient && fromHash === message.fromHash && position < message.position) return;
+  send(api, relay, recipient);
 }
 
 /** Undefined until a later map has the receiver's partitions. */

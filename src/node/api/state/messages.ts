@@ -26,6 +26,9 @@ export interface Relay {
   readonly unsettled: Map<string, Set<Relayed>>;
   /** Those of them that have failed, and whose answers have yet to run. */
   readonly answered: Set<Relayed>;
+  /** Those whose asynchronous schemas have yet to begin, and those for which they run. */
+  readonly unparsed: Map<Relayed, Recipient>;
+  readonly parsing: Map<Relayed, Recipient>;
   readonly recipients: Map<PartitionId, Recipient>;
   /** Received, and still in the journal. */
   readonly delivered: Delivered[];

@@ -10,15 +10,23 @@ import { isKey, keyLengthMax } from '../formats.ts';
 interface Place {
   readonly service: string | undefined;
   readonly command: string;
+  /**
+   * Of the definition. A workflow reads it, to tell a call that is early from one that is wrong.
+   */
+  readonly version: number;
 }
 
 /** All copies of the package share the key. */
 const placeKey = Symbol.for('kommander.command');
 
 /** One function may serve several commands, so each place goes on a function of its own. */
-export function placedCommands({ name: service, commands = {} }: AnyDefinition): object {
+export function placedCommands({
+  name: service,
+  version = 1,
+  commands = {},
+}: AnyDefinition): object {
   const placed = Object.entries(commands).map(([command, run]) => {
-    const place: Place = { service, command };
+    const place: Place = { service, command, version };
     return [command, Object.assign(run.bind(undefined), run, { [placeKey]: place })] as const;
   });
   return Object.fromEntries(placed);

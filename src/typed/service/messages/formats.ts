@@ -28,7 +28,12 @@ export const messageLimits = {
   tagLengthMax: 4_096,
   /** The messages of one page or entry, unless the next ones have the same position. */
   countMax: 256,
+  /** The time that the schemas of one message have. */
+  schemaMsMax: 5_000,
 } as const;
+
+/** The refusal of a message with a `version`. It has not run, and may be sent again later. */
+export const tooEarly = '_TOO_EARLY';
 
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
 export interface Message {
@@ -49,6 +54,11 @@ export interface Message {
   readonly answers?: number | undefined;
   /** How many messages have led to it, each by sending the next. Absent for 0. */
   readonly hops?: number | undefined;
+  /**
+   * Only from a workflow: the version of the receiver that it was written for. Such a message does
+   * not wait for a deployment, with others behind it, but is answered with `tooEarly`.
+   */
+  readonly version?: number | undefined;
 }
 
 /** Why a version does not take a message. */

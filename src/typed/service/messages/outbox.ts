@@ -1,18 +1,17 @@
-// Reads a replica's unsent messages for its leader's relay, and runs the receivers' schemas. As
-// with a call, the outcome of a schema goes into the entry, so it need not be deterministic.
+// Reads a replica's unsent messages for its leader's relay, with what the receivers' schemas make
+// of them.
 
 import { isWhole } from '../../../base/hash-spans.ts';
-import { parsed } from '../../commands/schema.ts';
-import { reasonOf } from '../../commands/thrown.ts';
+import { systemClock } from '../../../time/system-clock.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Instance } from '../../instance.ts';
-import { keyOf } from '../calls.ts';
 import { type RecordPlace, recordAt } from '../deliveries.ts';
-import { decodeValue, encodeValue, isKey, keyLengthMax } from '../formats.ts';
+import { isKey } from '../formats.ts';
 import { isListOf } from '../marks.ts';
 import type { JournalRecord, ServiceStore } from '../store.ts';
-import { type Version, type Versions, versionsOf } from '../versions.ts';
-import { type Message, messageLimits, type Parsed, type Rejection } from './formats.ts';
+import { type Versions, versionsOf } from '../versions.ts';
+import { type Message, messageLimits, type Parsed } from './formats.ts';
+import type { SchemaRunner, Unparsed } from './schema-runner.ts';
 
 /** The name of the query. */
 export const outboxCall = '_outbox';
@@ -23,6 +22,11 @@ export interface OutboxRequest {
   readonly after: number;
   /** Asks which of these messages are gone. */
   readonly watched: readonly RecordPlace[];
+}
+
+/** Waits for the asynchronous schemas of one message. */
+export interface PendingRequest {
+  readonly pending: RecordPlace;
 }
 
 /** A service as this node knows it. */
@@ -36,8 +40,15 @@ export interface Receiver {
 export interface OutboxPage {
   /** The sender's name. */
   readonly service: string;
-  /** Those of one position are in the same page. A receiver that this node lacks is absent. */
-  readonly messages: readonly { service: string; receiver?: Receiver; message: Parsed }[];
+  /** Those of one position are in the same page. */
+  readonly messages: readonly {
+    readonly service: string;
+    /** Absent if this node lacks it. */
+    readonly receiver?: Receiver;
+    readonly message: Parsed;
+    /** The message is not parsed yet, and needs a `PendingRequest`. */
+    readonly isPending?: boolean;
+  }[];
   readonly through: number;
   readonly isLast: boolean;
   readonly unsentBytes: number;
@@ -49,14 +60,29 @@ export interface Source {
   readonly store: ServiceStore;
   readonly versions: Versions;
   readonly instance: Instance<object>;
+  readonly schemas: SchemaRunner;
 }
 
-/** @returns an `OutboxPage` as JSON, which is quicker than a table @throws TypeError */
+/**
+ * @returns as JSON, which is quicker than a table: an `OutboxPage`; or for a `PendingRequest` the
+ *   parsed message, or null if it is gone
+ * @throws TypeError
+ */
 export async function outboxOf(source: Source, given: unknown): Promise<string> {
+  const { after, watched, pending } = Object(given) as OutboxRequest & Partial<PendingRequest>;
+  if (pending !== undefined && isPlace(pending))
+    return JSON.stringify((await pendingAt(source, pending)) ?? null);
+  if (isWhole(after) && isListOf(watched, isPlace))
+    return JSON.stringify(pageAfter(source, { after, watched }));
+  throw new TypeError('the request for messages is not valid');
+}
+
+function isPlace(place: RecordPlace): boolean {
+  return isWhole(place?.position) && isKey(place.key);
+}
+
+function pageAfter(source: Source, { after, watched }: OutboxRequest): OutboxPage {
   const { store, versions } = source;
-  const { after, watched } = Object(given) as OutboxRequest;
-  if (!isWhole(after) || !isListOf(watched, (it) => isWhole(it?.position) && isKey(it.key)))
-    throw new TypeError('the request for messages is not valid');
   const records: JournalRecord[] = [];
   let [length, isLast] = [0, true];
   for (const record of store.journal.after(after, 'message')) {
@@ -66,25 +92,43 @@ export async function outboxOf(source: Source, given: unknown): Promise<string> 
     records.push(record);
     length += record.data.length;
   }
-  const messages: OutboxPage['messages'][number][] = [];
-  // The state may change while a schema runs, so it is read before.
-  const page: OutboxPage = {
+  return {
     service: versions.newest.definition.name ?? '',
-    messages,
+    messages: messagesIn(source, records),
     through: isLast ? store.header.marks.lastPosition : (records.at(-1)?.position ?? after),
     isLast,
     unsentBytes: store.journal.tally.bytes.message,
     gone: watched.flatMap((place, at) => (recordAt(store, place) === undefined ? at : [])),
   };
-  const services = new Map<string, ReturnType<typeof serviceNamed>>();
-  for (const { name: service, position, key: from, data } of records) {
-    if (!services.has(service)) services.set(service, serviceNamed(source, service));
-    const { receiver, versions: own } = services.get(service) ?? {};
-    const message = { ...(JSON.parse(data) as Message), position, from, firstVersion: 0 };
-    if (own === undefined || receiver === undefined) messages.push({ service, message });
-    else messages.push({ service, receiver, message: await parsedFor(own, message) });
-  }
-  return JSON.stringify(page);
+}
+
+function messagesIn(source: Source, records: readonly JournalRecord[]): OutboxPage['messages'] {
+  const names = new Set(records.map(({ name }) => name));
+  const services = new Map(Array.from(names, (name) => [name, serviceNamed(source, name)]));
+  const all = records.map((record) => ({ ...messageIn(record), ...services.get(record.name) }));
+  const known = all.filter((each): each is typeof each & Unparsed => each.versions !== undefined);
+  const outcomes = source.schemas.parseAtOnce(known).values();
+  return all.map(({ service, receiver, message }) => {
+    if (receiver === undefined) return { service, message };
+    const { value: parsed } = outcomes.next();
+    return { service, receiver, message: parsed ?? message, ...(!parsed && { isPending: true }) };
+  });
+}
+
+async function pendingAt(source: Source, place: RecordPlace): Promise<Parsed | undefined> {
+  const { store, schemas, instance } = source;
+  const record = recordAt(store, place);
+  const { versions } = (record?.kind === 'message' && serviceNamed(source, record.name)) || {};
+  if (record === undefined || versions === undefined) return undefined;
+  return await schemas.parseLater(
+    { ...messageIn(record), versions },
+    instance.clock ?? systemClock,
+  );
+}
+
+function messageIn({ name, position, key, data }: JournalRecord): Omit<Unparsed, 'versions'> {
+  const message = { ...(JSON.parse(data) as Message), position, from: key, firstVersion: 0 };
+  return { service: name, message };
 }
 
 export function serviceNamed(
@@ -104,43 +148,4 @@ export function serviceNamed(
     if (definition?.name === name) return found(versionsOf(definition), { machine });
   }
   return undefined;
-}
-
-/** It waits for the first version that takes it. If none does, it fails in the newest. */
-export async function parsedFor<Given extends Parsed>(
-  { all, newest }: Versions,
-  message: Given,
-): Promise<Given> {
-  const verdicts: (string | Rejection)[] = [];
-  for (const version of all) verdicts.push(await verdictOf(version, message));
-  const inputs = verdicts.slice(verdicts.findIndex((each) => typeof each === 'string'));
-  const isSame = inputs.every((each) => each === message.input);
-  const firstVersion = newest.number + 1 - inputs.length;
-  return { ...message, firstVersion, inputs: isSame ? undefined : inputs };
-}
-
-async function verdictOf(version: Version, message: Message): Promise<string | Rejection> {
-  const { command, key, input, refusal } = message;
-  const operation = version.commands.get(command);
-  if (operation === undefined)
-    return rejection('MACHINE_VERSION', `version ${version.number} has no command ${command}`);
-  // A schema that has refused the message must not refuse its answer too.
-  if (refusal !== undefined) return input;
-  try {
-    const { value } = await parsed(operation.options?.input, decodeValue(input));
-    if (operation.options?.key !== undefined && keyOf(operation, value) !== key)
-      throw new Error('it has another key after its schema; send it as the schema would return it');
-    const text = encodeValue(value);
-    if (text.length <= 2 * messageLimits.lengthMax) return text;
-    throw new Error(`it has ${text.length} characters after its schema, too many for an entry`);
-  } catch (error) {
-    return rejection(
-      'INVALID_ARGUMENT',
-      `the input of ${command} is not valid: ${reasonOf(error)}`,
-    );
-  }
-}
-
-function rejection(code: string, reason: string): Rejection {
-  return { code, reason: reason.slice(0, keyLengthMax).toWellFormed() };
 }

@@ -25,6 +25,7 @@ import {
   messageLimits,
   type Rejection,
   type Relayed,
+  tooEarly,
 } from './formats.ts';
 import { isReceived, noMessageMarks, raised } from './receipts.ts';
 import { addMessage, isFull } from './sending.ts';
@@ -220,7 +221,7 @@ function keep(arrival: Arrival, batch: Batch, relayed: Relayed, { code, details 
 
 /** The state keeps no text of an error, and a message has no caller who would get it. */
 function tryLog({ instance, entry }: Arrival, { command, key }: Relayed, fault: Fault): boolean {
-  if (fault.text === undefined) return false;
+  if (fault.text === undefined || fault.code === tooEarly) return false;
   const { partitionId, index } = entry;
   const fields = { partitionId, index, command, key, error: fault.text };
   instance.observe?.({ level: 'warn', name: 'message-failed', fields });

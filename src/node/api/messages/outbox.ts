@@ -1,0 +1,46 @@
+// Asks the state machine of a relay's partition for its unsent messages. The machine may be in
+// another thread.
+
+import type { Answer } from '../../../typed/instance.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
+import type { Parsed, Relayed } from '../../../typed/service/messages/formats.ts';
+import {
+  type OutboxPage,
+  type OutboxRequest,
+  outboxCall,
+  type PendingRequest,
+} from '../../../typed/service/messages/outbox.ts';
+import { dataCodec } from '../../../typed/table/data-codec.ts';
+import { isAtVersion, partitionMoved, routedVersion } from '../../replica/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Relay } from '../state/messages.ts';
+
+/** The messages that follow those which the relay has read. @throws PARTITION_MOVED */
+export function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
+  const places = watched.map(({ position, from }) => ({ position, key: from }));
+  return ask(api, relay, { after: relay.position, watched: places });
+}
+
+/** A message after its asynchronous schemas; null if it is gone. @throws PARTITION_MOVED */
+export function parsedLater(api: Api, relay: Relay, message: Relayed): Promise<Parsed | null> {
+  return ask(api, relay, { pending: { position: message.position, key: message.from } });
+}
+
+/** An answer counts only if the state had the range of the relay throughout. */
+async function ask<Reply>(
+  api: Api,
+  { partition, range }: Relay,
+  request: OutboxRequest | PendingRequest,
+): Promise<Reply> {
+  const { applied } = partition.ranging;
+  const check = (): void => {
+    const isSame = partition.ranging.applied === applied && range.endHash > 0;
+    if (!isSame || !isAtVersion(partition, routedVersion(api.replicas, partition.id)))
+      throw partitionMoved(partition.id);
+  };
+  const call = { name: outboxCall, key: '', firstVersion: 1, lastVersion: 1, inputs: [request] };
+  check();
+  const bytes = await partition.machine?.query?.(encodeRequest(call, 0));
+  check();
+  return JSON.parse((dataCodec.decode(bytes as Uint8Array) as Answer)[1] as string) as Reply;
+}

@@ -1,0 +1,94 @@
+// Keeps a faulty schema from ending or blocking the process. A message is durable, so whatever its
+// schema does to a leader, it would do to the next one, and again after every restart.
+
+import v8 from 'node:v8';
+import { type Context, createContext, Script } from 'node:vm';
+import type { Timer } from '../../../ports/clock.ts';
+import { systemClock } from '../../../time/system-clock.ts';
+import { propertyOf } from '../../commands/thrown.ts';
+
+/** For so long after guarded work has made a promise, those that follow from it are handled too. */
+const lingerMs = 10_000;
+
+/**
+ * Handles the rejections of all promises that come of some work. Zod, for one, drops the promise of
+ * an asynchronous refinement that throws. A listener for `unhandledRejection` would not do, because
+ * the application may have one that exits.
+ */
+class RejectionGuard {
+  readonly #own = new WeakSet<Promise<unknown>>();
+  #isInside = false;
+  #hasPromised = false;
+  #stop: (() => void) | undefined;
+  #lingering: Timer | undefined;
+
+  /** Throws what `work` throws. */
+  run<Result>(work: () => Result): Result {
+    this.#stop ??= this.#watch();
+    this.#isInside = true;
+    this.#hasPromised = false;
+    try {
+      return work();
+    } finally {
+      this.#isInside = false;
+      if (this.#hasPromised) {
+        this.#lingering?.cancel();
+        this.#lingering = systemClock.setTimer(lingerMs, () => this.#end());
+      } else if (this.#lingering === undefined) this.#end();
+    }
+  }
+
+  /** The hooks slow down every promise of the thread. */
+  #end(): void {
+    this.#stop?.();
+    this.#stop = undefined;
+    this.#lingering = undefined;
+  }
+
+  #watch(): (() => void) | undefined {
+    // Only Node.js has such hooks.
+    if ('Bun' in globalThis || 'Deno' in globalThis) return undefined;
+    const init = (promise: Promise<unknown>): void => {
+      // The constructor of a subclass has not run yet.
+      if (!this.#isInside || Object.getPrototypeOf(promise) !== Promise.prototype) return;
+      this.#own.add(promise);
+      this.#hasPromised = true;
+      // The handler makes a promise too.
+      this.#isInside = false;
+      promise.catch(() => {});
+      this.#isInside = true;
+    };
+    const before = (promise: Promise<unknown>): void => {
+      this.#isInside = this.#own.has(promise);
+    };
+    const after = (): void => {
+      this.#isInside = false;
+    };
+    return v8.promiseHooks.createHook({ init, before, after }) as () => void;
+  }
+}
+
+/** Hooks belong to the thread, so all replicas share one guard, and one context for time limits. */
+const guard = new RejectionGuard();
+let caller: { readonly script: Script; readonly context: Context } | undefined;
+
+/**
+ * Runs `work`, which V8 breaks off after so many milliseconds, and whose promises may be rejected
+ * unhandled. The time limit costs a thread, about 0.2 ms. Throws what `work` throws.
+ *
+ * @returns whether it has finished
+ */
+export function tryContained(timeoutMs: number, work: () => void): boolean {
+  caller ??= { script: new Script('work()'), context: createContext() };
+  const { script, context } = caller;
+  context.work = work;
+  try {
+    guard.run(() => void script.runInContext(context, { timeout: timeoutMs }));
+    return true;
+  } catch (error) {
+    if (propertyOf(error, 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') return false;
+    throw error;
+  } finally {
+    context.work = undefined;
+  }
+}

@@ -1,0 +1,137 @@
+// Decides what each version of its receiver makes of a message. As with a call, the outcome of a
+// schema goes into the entry, so it need not be deterministic.
+
+import type { Schema } from '../../commands/schema.ts';
+import { reasonOf } from '../../commands/thrown.ts';
+import { keyOf } from '../calls.ts';
+import { decodeValue, encodeValue, keyLengthMax } from '../formats.ts';
+import type { Version, Versions } from '../versions.ts';
+import {
+  outputOf,
+  type Parsing,
+  sharedConversion,
+  unrepeatableConversions,
+} from './conversions.ts';
+import { type Message, messageLimits, type Parsed, type Rejection, tooEarly } from './formats.ts';
+
+/** The schemas that may have converted what a sender sends, with the names of their commands. */
+export type SenderSchemas = () => ReadonlyMap<Schema, string>;
+
+type Step<Result> = ReturnType<Parsing<Result>['next']>;
+
+/** Runs the schemas of all versions. */
+export function* parsing<Given extends Parsed>(
+  versions: Versions,
+  message: Given,
+  senderSchemas?: SenderSchemas,
+): Parsing<Given> {
+  const verdicts: (string | Rejection)[] = [];
+  for (const version of versions.all)
+    verdicts.push(yield* verdictOf(version, message, senderSchemas));
+  return withVerdicts(versions, message, verdicts);
+}
+
+/** The message as one whose schema has given no verdict. */
+export function unparsed(versions: Versions, message: Parsed, reason: string): Parsed {
+  const verdict = invalid(message, reason);
+  return withVerdicts(
+    versions,
+    message,
+    versions.all.map(() => verdict),
+  );
+}
+
+/** Waits for each asynchronous schema. @param enter runs each piece of the schemas' work */
+export async function awaited<Result>(
+  work: Parsing<Result>,
+  enter = (resume: () => Step<Result>): Step<Result> => resume(),
+): Promise<Result> {
+  let step = enter(() => work.next());
+  while (step.done !== true)
+    step = await step.value.then(
+      (output) => enter(() => work.next(output)),
+      (error: unknown) => enter(() => work.throw(error)),
+    );
+  return step.value;
+}
+
+/**
+ * A message waits for the first version that takes it, unless its sender wants it back. One that no
+ * version takes fails in whichever the receiver has, so that no other message waits behind it.
+ */
+function withVerdicts<Given extends Parsed>(
+  { all, newest }: Versions,
+  message: Given,
+  verdicts: readonly (string | Rejection)[],
+): Given {
+  const { command, version: senderVersion } = message;
+  const takerAt = verdicts.findIndex((each) => typeof each === 'string');
+  let inputs = verdicts.slice(takerAt);
+  if (takerAt === -1 && (senderVersion ?? 0) > newest.number)
+    inputs = [
+      rejection(
+        tooEarly,
+        `${command} needs version ${senderVersion}, which the leader of the sender lacks`,
+      ),
+    ];
+  const [first] = inputs;
+  const early = `${command} needs version ${all[takerAt]?.number}, to which the receiver has not switched`;
+  const filler = typeof first !== 'string' ? first : senderVersion && rejection(tooEarly, early);
+  // Only a message that waits makes such a machine switch.
+  if (filler && !all.some(({ definition }) => definition.builtIn || definition.switchOnDemand)) {
+    const earlier = all.slice(0, -inputs.length).filter(({ isPlain }) => !isPlain);
+    inputs = [...earlier.map(() => filler), ...inputs];
+  }
+  const isSame = inputs.every((each) => each === message.input);
+  const firstVersion = newest.number + 1 - inputs.length;
+  return { ...message, firstVersion, inputs: isSame ? undefined : inputs };
+}
+
+function* verdictOf(
+  version: Version,
+  message: Message,
+  senderSchemas: SenderSchemas | undefined,
+): Parsing<string | Rejection> {
+  const { command, key, input, refusal } = message;
+  const operation = version.commands.get(command);
+  if (operation === undefined)
+    return rejection('MACHINE_VERSION', `version ${version.number} has no command ${command}`);
+  // A schema that has refused the message must not refuse its answer too.
+  if (refusal !== undefined) return input;
+  try {
+    const schema = operation.options?.input;
+    const value = yield* outputOf(schema, decodeValue(input));
+    if (operation.options?.key !== undefined && keyOf(operation, value) !== key)
+      throw new Error('it has another key after its schema; send it as the schema would return it');
+    const output = encodeValue(value);
+    if (output.length > 2 * messageLimits.lengthMax)
+      throw new Error(`it has ${output.length} characters after its schema, too many for an entry`);
+    if (senderSchemas !== undefined)
+      yield* checkConvertedOnce(schema, { input, output }, senderSchemas);
+    return output;
+  } catch (error) {
+    return invalid(message, reasonOf(error));
+  }
+}
+
+function* checkConvertedOnce(
+  schema: Schema | undefined,
+  texts: { readonly input: string; readonly output: string },
+  senderSchemas: SenderSchemas,
+): Parsing<void> {
+  const conversions = yield* unrepeatableConversions(schema, texts);
+  if (conversions.length === 0) return;
+  const shared = yield* sharedConversion(senderSchemas(), texts.input, conversions);
+  if (shared === undefined) return;
+  throw new Error(
+    `its schema would convert ${shared.path.join('.') || 'it'}, which the schema of the sender's command ${shared.command} may have converted already; send the converted value to a command whose schema only checks it`,
+  );
+}
+
+function invalid({ command }: Message, reason: string): Rejection {
+  return rejection('INVALID_ARGUMENT', `the input of ${command} is not valid: ${reason}`);
+}
+
+function rejection(code: string, reason: string): Rejection {
+  return { code, reason: reason.slice(0, keyLengthMax).toWellFormed() };
+}

@@ -1,0 +1,174 @@
+// Runs the schemas of a replica's unsent messages so that none can hold up or harm another message.
+// Synchronous schemas run as a page is read. A message with an asynchronous one is left pending,
+// and the relay asks for it alone.
+
+import { watch } from '../../../base/thenables.ts';
+import { durationText } from '../../../base/wording.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import { systemClock } from '../../../time/system-clock.ts';
+import type { Schema } from '../../commands/schema.ts';
+import { decodeValue, encodeValue } from '../formats.ts';
+import type { ServiceStore } from '../store.ts';
+import type { Versions } from '../versions.ts';
+import { tryContained } from './containment.ts';
+import { outputOf, type Parsing, partsOf, unrepeatableConversions } from './conversions.ts';
+import { messageLimits, type Parsed } from './formats.ts';
+import { awaited, parsing, type SenderSchemas, unparsed } from './parsing.ts';
+
+/** A message before its schemas have run. */
+export interface Unparsed {
+  /** The name of the receiver; empty if an operator has retried the message. */
+  readonly service: string;
+  readonly versions: Versions;
+  readonly message: Parsed;
+}
+
+/** The share of a schema's time after which the next message gets a time limit of its own. */
+const turnShare = 1 / 50;
+/** A schema has not hung if the process has run for less than this share of its time. */
+const busyShare = 1 / 20;
+const overdueCountMax = 1_024;
+
+/** One for each replica. Nothing in it is replicated. */
+export class SchemaRunner {
+  readonly #sender: Versions;
+  readonly #store: ServiceStore;
+  /** The commands, as `SERVICE NAME`, for which a schema has returned a promise. */
+  readonly #asynchronous = new Set<string>();
+  /**
+   * The latest messages whose time has run out. One that blocks the thread may cost the leadership.
+   */
+  readonly #overdue = new Set<string>();
+  readonly #parts = new Map<Schema, readonly Schema[]>();
+
+  constructor(sender: Versions, store: ServiceStore) {
+    this.#sender = sender;
+    this.#store = store;
+  }
+
+  /** @returns undefined in the place of each message that needs `parseLater` */
+  parseAtOnce(all: readonly Unparsed[]): (Parsed | undefined)[] {
+    const { schemaMsMax } = messageLimits;
+    const outcomes: (Parsed | undefined)[] = [];
+    const takeTurn = (): void => {
+      const endMs = systemClock.monotonicMs() + turnShare * schemaMsMax;
+      do outcomes.push(this.#tryParse(all[outcomes.length] as Unparsed));
+      while (outcomes.length < all.length && systemClock.monotonicMs() < endMs);
+    };
+    const runsSchemas = all.some(runsSchema);
+    while (outcomes.length < all.length) {
+      const before = process.cpuUsage();
+      if (!runsSchemas) takeTurn();
+      else if (!tryContained(schemaMsMax, takeTurn)) {
+        const { user, system } = process.cpuUsage(before);
+        const isBusy = (user + system) / 1_000 >= busyShare * schemaMsMax;
+        if (!isBusy) throw new Error('the process has stood still while a schema ran');
+        this.#noteOverdue(all[outcomes.length]);
+      }
+    }
+    return outcomes;
+  }
+
+  /** Never rejects, and ends within the time that a schema has. */
+  async parseLater(each: Unparsed, clock: Clock): Promise<Parsed> {
+    const work = parsing(each.versions, each.message, this.#senderSchemas(each));
+    const parsed = await contained(work, clock);
+    if (parsed === undefined) this.#noteOverdue(each);
+    return parsed ?? timedOut(each);
+  }
+
+  #tryParse(each: Unparsed): Parsed | undefined {
+    const { service, versions, message } = each;
+    const work = parsing(versions, message, this.#senderSchemas(each));
+    if (!runsSchema(each)) return work.next().value as Parsed;
+    if (this.#overdue.has(idOf(message))) return timedOut(each);
+    const command = `${service} ${message.command}`;
+    if (this.#asynchronous.has(command)) return undefined;
+    const step = work.next();
+    if (step.done === true) return step.value;
+    watch(step.value, () => {});
+    this.#asynchronous.add(command);
+    return undefined;
+  }
+
+  #noteOverdue(each: Unparsed | undefined): void {
+    if (each === undefined) return;
+    const [oldest = ''] = this.#overdue;
+    if (this.#overdue.size === overdueCountMax) this.#overdue.delete(oldest);
+    this.#overdue.add(idOf(each.message));
+  }
+
+  /** A retried message has lost its sender; `checkRetry` looks at it instead. */
+  #senderSchemas({ service, message }: Unparsed): SenderSchemas | undefined {
+    if (service === '') return undefined;
+    return () => {
+      const isOwn = service === this.#sender.newest.definition.name;
+      const sends = this.#store.header.messages?.senders.includes(message.command) === true;
+      const schemas = new Map<Schema, string>();
+      for (const { commands } of this.#sender.all)
+        for (const [name, { options }] of commands) {
+          // The receiving command does not count against itself, unless it passes inputs on too.
+          if (options?.input === undefined || (isOwn && !sends && name === message.command))
+            continue;
+          for (const part of this.#partsOf(options.input))
+            if (!schemas.has(part)) schemas.set(part, name);
+        }
+      return schemas;
+    };
+  }
+
+  #partsOf(schema: Schema): readonly Schema[] {
+    const parts = this.#parts.get(schema) ?? partsOf(schema);
+    this.#parts.set(schema, parts);
+    return parts;
+  }
+}
+
+/**
+ * Whether the schema takes this encoded input, and converts it in a way that must not be repeated.
+ */
+export async function isConverted(
+  schema: Schema | undefined,
+  input: string,
+  clock: Clock,
+): Promise<boolean> {
+  function* work(): Parsing<boolean> {
+    const output = encodeValue(yield* outputOf(schema, decodeValue(input)));
+    return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
+  }
+  // The relay will report why the schema rejects the input.
+  return (await contained(work(), clock).catch(() => false)) ?? true;
+}
+
+/** @returns undefined if the schemas have used up their time */
+async function contained<Result>(work: Parsing<Result>, clock: Clock): Promise<Result | undefined> {
+  const { schemaMsMax } = messageLimits;
+  const late = Promise.withResolvers<undefined>();
+  const timer = clock.setTimer(schemaMsMax, () => late.resolve(undefined));
+  const enter = <Step>(resume: () => Step): Step | { done: true; value: undefined } => {
+    let step: Step | undefined;
+    tryContained(schemaMsMax, () => {
+      step = resume();
+    });
+    return step ?? { done: true, value: undefined };
+  };
+  try {
+    return await Promise.race([awaited<Result | undefined>(work, enter), late.promise]);
+  } finally {
+    timer.cancel();
+  }
+}
+
+function runsSchema({ versions, message }: Unparsed): boolean {
+  if (message.refusal !== undefined) return false;
+  return versions.all.some(({ commands }) => commands.get(message.command)?.options?.input);
+}
+
+function idOf({ position, from }: Parsed): string {
+  return `${position} ${from}`;
+}
+
+function timedOut({ versions, message }: Unparsed): Parsed {
+  const time = durationText(messageLimits.schemaMsMax);
+  return unparsed(versions, message, `its schema has given no answer within ${time}`);
+}
