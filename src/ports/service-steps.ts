@@ -38,7 +38,20 @@ export interface Agenda {
   readonly correctedBeforeMs: number;
   /** Only a service of `defineMachine` has it, if it may have events. */
   readonly journal?: JournalStage;
+  /** Only the library's machines tell this, while there are later versions than the state's. */
+  readonly _migrations?: {
+    /** For each of those versions, in ascending order. */
+    readonly kinds: readonly MigrationKind[];
+    /** What a `concurrent` migration is doing, in a few words. */
+    readonly step: string | undefined;
+  };
 }
+
+/**
+ * What a migration costs the node. A `concurrent` one runs in another process, and entries are
+ * applied during its trial. A `blocking` one holds the machine's thread.
+ */
+export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 
 /**
  * A journal has the rules of earlier releases until the leader upgrades it, when that is `wanted`.

@@ -20,6 +20,8 @@ import { temporaryDirectoryOf, useTemporaryDirectory } from './temporary-files.t
 export interface Scope {
   readonly role: Role;
   readonly sources: SqlSources & { readonly key?: string };
+  /** In a migration, this is told each statement. */
+  readonly changes?: { note(statement: SqlStatement): void };
   /** The iterators that are closed when the run ends. */
   iterators?: Set<Iterator<unknown>>;
 }
@@ -109,6 +111,7 @@ export class Connection {
     if (first === undefined || second !== undefined)
       throw new TypeError(`give exactly one statement, or use exec(): ${shownSql(sql)}`);
     checkAllowed(first, role);
+    this.scope?.changes?.note(first);
     const { effect, tokens } = first;
     // It stays counted if `prepare` throws.
     this.misfitCount += 1;

@@ -66,8 +66,8 @@ export class DatabaseFile implements OwnStore {
     const isFirst = this.#setting === undefined;
     const { files } = this.#settled();
     try {
-      for (const path of isFirst ? [files.scratchPath, files.copyPath, files.rewritePath] : [])
-        disk.removeAtOnce(path);
+      const leftPaths = [files.scratchPath, files.copyPath, files.rewritePath, files.triedPath];
+      for (const path of isFirst ? leftPaths : []) disk.removeAtOnce(path);
       if (existsSync(files.path)) this.#open();
     } catch (error) {
       this.#failure = error;

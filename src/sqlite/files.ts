@@ -28,6 +28,8 @@ export interface Files {
   readonly copyPath: string;
   /** Likewise, while it replaces the pages of a database that cannot shrink. */
   readonly rewritePath: string;
+  /** Likewise, while a migration is tried on it. */
+  readonly triedPath: string;
   /** Whether the database outlives its node. Otherwise it is temporary, and never synced. */
   readonly isKept: boolean;
   readonly disk: Disk;
@@ -212,6 +214,7 @@ function pathsOf(path: string): Omit<Files, 'isKept' | 'disk'> {
     scratchPath: `${path}.new`,
     copyPath: `${path}.copy`,
     rewritePath: `${path}.rewrite`,
+    triedPath: `${path}.tried`,
   };
 }
 

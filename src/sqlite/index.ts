@@ -36,12 +36,16 @@ const optionTable: OptionTable<SqliteOptions> = {
  * @throws INVALID_OPTION, MISSING_DEPENDENCY
  */
 export function sqlite(options: SqliteOptions): () => Database {
-  const checked = settingsOf(optionTable, { ...options }, { owner: 'sqlite()' });
+  // By `_isHistory`, a frozen version says that its schema is a series of migrations.
+  const { _isHistory, ...given }: SqliteOptions & { readonly _isHistory?: boolean } = {
+    ...options,
+  };
+  const checked = settingsOf(optionTable, given, { owner: 'sqlite()' });
   const canSplit = checked.keys !== undefined;
   const storage: SqliteStorage = {
     kind: 'SQLite',
     canSplit,
-    schema: checkedSchema(checked),
+    schema: checkedSchema(checked, _isHistory),
     check: checkMigration,
     tools: async () => (await import('./operators/tools.ts')).tableTools,
     open: (versions, instance) => new SqliteStore(versions, instance, canSplit),

@@ -17,7 +17,7 @@ import type { Files } from './files.ts';
 import { keyedTables, OwnTables, type Summary } from './own-tables.ts';
 import { copyRows, deleteRows, withoutRules } from './ranges.ts';
 import { fullCode } from './result-codes.ts';
-import { checkRows, checkStored, migrate, schemaOf, type Table } from './schema.ts';
+import { checkStored, migrate, schemaOf, type Table } from './schema.ts';
 import { WriteAheadLog, walSettings } from './write-ahead-log.ts';
 
 /** What all databases of one replica have in common. */
@@ -128,8 +128,7 @@ export function tryVersion(database: OpenDatabase, to: number): void {
   try {
     unwatch(connection, own.summary);
     const sources = sourcesFor(database, { version: to, timeMs });
-    migrate(connection, versions, { from, to, sources });
-    checkRows(connection, versionAt(versions, to));
+    migrate(connection, versions, { from, to, sources, isTrial: true });
   } catch (error) {
     // The trial is undone, which gives back the room that it has lacked.
     const cause = connection.failure?.cause;

@@ -60,6 +60,19 @@ export const keyedTables: readonly Table[] = [
   keyedTable('_kommander_timers', ['key', 'id', 'due_ms', 'json']),
 ];
 
+/** The writes that the process of a migration makes too. */
+export const ownStatements = {
+  saveSummary: 'REPLACE INTO _kommander_summary VALUES (1, ?)',
+  resetCounters: 'REPLACE INTO _kommander_summary VALUES (0, NULL)',
+  setTimer: 'REPLACE INTO _kommander_timers VALUES (?, ?, ?, ?)',
+  deleteTimer: 'DELETE FROM _kommander_timers WHERE key = ? AND id = ?',
+} as const;
+
+/** The values for `ownStatements.setTimer`. */
+export function timerRow(timer: Timer): (string | number)[] {
+  return [timer.key, timer.id, timer.dueMs, JSON.stringify(timer)];
+}
+
 /** The timers that a switch holds in memory at a time. */
 const timersPerPage = 256;
 
@@ -88,9 +101,12 @@ export class OwnTables {
   }
 
   save(): void {
-    this.#connection
-      .own('REPLACE INTO _kommander_summary VALUES (1, ?)')
-      .run(JSON.stringify(this.summary));
+    this.#connection.own(ownStatements.saveSummary).run(JSON.stringify(this.summary));
+  }
+
+  /** The last entry of the last commit, which may be that of another process. */
+  storedIndex(): LogIndex {
+    return storedSummary(this.#connection).index;
   }
 
   /** Brings what is kept in memory back to the last commit, after a rollback. */
@@ -109,7 +125,7 @@ export class OwnTables {
    * Gives `last_insert_rowid()` and `changes()` values that do not depend on the connection's past.
    */
   resetCounters(): void {
-    this.#connection.step('REPLACE INTO _kommander_summary VALUES (0, NULL)');
+    this.#connection.step(ownStatements.resetCounters);
   }
 
   /** Called when rows of `keyedTables` have come or gone with their keys. */
@@ -183,14 +199,11 @@ export class OwnTables {
         const known = connection.own('SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?');
         if (this.#timerCount !== undefined && known.get(timer.key, timer.id) === undefined)
           this.#timerCount += 1;
-        connection
-          .own('REPLACE INTO _kommander_timers VALUES (?, ?, ?, ?)')
-          .run(timer.key, timer.id, timer.dueMs, JSON.stringify(timer));
+        connection.own(ownStatements.setTimer).run(...timerRow(timer));
       },
       delete: (key, id) => {
         this.#first = undefined;
-        const sql = 'DELETE FROM _kommander_timers WHERE key = ? AND id = ?';
-        const { changes } = connection.own(sql).run(key, id);
+        const { changes } = connection.own(ownStatements.deleteTimer).run(key, id);
         if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
       },
       count: () => {

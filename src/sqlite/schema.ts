@@ -10,16 +10,29 @@ import {
   versionAt,
   versionsBetween,
 } from '../typed/service/versions.ts';
-import type { Database, SqliteOptions } from './api.ts';
-import { Connection, failedStatements } from './connection.ts';
-import { databaseOf } from './database.ts';
-import { lastRowid, normalized, ownPrefix, quoted, shownSql } from './sql.ts';
+import type { SqliteOptions } from './api.ts';
+import { Connection } from './connection.ts';
+import { Changes, type KeySide, type Reference } from './migrations/changes.ts';
+import {
+  type Check,
+  type CheckedRow,
+  firstStage,
+  foreignKeyCheck,
+  parentIndexCheck,
+  runStages,
+  type Stage,
+  temporaryCheck,
+} from './migrations/stages.ts';
+import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */
 export interface Schema {
   readonly sql: string;
   readonly definitions: Definitions;
   readonly tables: readonly Table[];
+  readonly references: readonly Reference[];
+  /** Whether `sql` is a series of migrations, which run with foreign keys off. */
+  readonly isHistory: boolean;
 }
 
 export interface SqliteStorage extends Storage {
@@ -37,6 +50,8 @@ export interface Table {
   readonly name: string;
   /** Without generated columns. */
   readonly columns: readonly string[];
+  /** The generated columns that are not stored. */
+  readonly computedColumns?: readonly string[];
   /** The columns that identify a row: the rowid, or else the primary key. */
   readonly identity: readonly string[];
   /** Those of the primary key in `identity`, which may differ from the columns' own. */
@@ -53,11 +68,12 @@ export const columnCountMax = 995;
 const trialSources: Sources = { key: '', timeMs: 0, random: () => 0 };
 
 /** @throws INVALID_OPTION */
-export function checkedSchema({ schema: sql, keys }: SqliteOptions): Schema {
+export function checkedSchema({ schema: sql, keys }: SqliteOptions, isHistory = false): Schema {
   const connection = new Connection(':memory:');
   try {
     try {
-      define(connection, sql, trialSources);
+      if (isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
+      runStages(connection, [firstStage(sql)], trialSources);
     } catch (error) {
       throw invalidOption('schema', `of sqlite() is not valid: ${reasonOf(error)}`);
     }
@@ -69,7 +85,8 @@ export function checkedSchema({ schema: sql, keys }: SqliteOptions): Schema {
         'schema',
         `of sqlite() is not valid: "${wide.name}" has more than ${columnCountMax} columns; divide it`,
       );
-    return { sql, definitions: definitionsIn(connection), tables };
+    const references = referencesIn(connection, tables);
+    return { sql, definitions: definitionsIn(connection), tables, references, isHistory };
   } finally {
     connection.close();
   }
@@ -99,48 +116,85 @@ export function checkMigration(versions: Versions): void {
   }
 }
 
+/** The versions before and after a migration. */
+export interface Span {
+  readonly from: number;
+  readonly to: number;
+  /** A trial also looks for rows at which a later insert or split would fail. */
+  readonly isTrial?: boolean;
+}
+
 /**
- * Brings the tables from one version to a later one. Foreign keys must be off, so that a table can
- * be rebuilt; they are checked at the end.
+ * Brings the tables from one version to a later one, on the event loop. Foreign keys must be off,
+ * so that a table can be rebuilt; they are checked at the end.
  */
 export function migrate(
   connection: Connection,
   versions: Versions,
-  { from, to, sources }: { readonly from: number; readonly to: number; readonly sources: Sources },
+  { sources, ...span }: Span & { readonly sources: Sources },
 ): void {
-  if (from === 0) {
-    define(connection, schemaOf(versionAt(versions, to)).sql, sources);
-    return;
-  }
-  for (const version of versionsBetween(versions, from, to)) {
-    define(connection, version.definition.migrate ?? '', sources);
-    const difference = differenceFrom(connection, version);
-    if (difference !== undefined) throw new Error(`after migrate, the database ${difference}`);
-  }
+  runStages(connection, stagesOf(versions, span), sources);
 }
 
-/**
- * Looks for rows that a migration may leave, and at which a later insert or split would fail.
- * SQLite computes a new generated column only when a row is read or moved.
- */
-export function checkRows(connection: Connection, version: Version): void {
-  for (const { name, identity, key } of schemaOf(version).tables) {
-    const from = `FROM ${quoted(name)}`;
-    const last = `SELECT 1 ${from} WHERE ${rowid} = ${lastRowid}`;
-    if (identity[0] === rowid && rows(connection, last).length > 0)
-      throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
-    if (key === undefined) continue;
-    const generated = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 2';
-    for (const column of rows<Named>(connection, generated, name)) {
-      const sql = `SELECT count(${quoted(column.name)}) ${from}`;
-      connection.attempt(sql, () => rows(connection, sql));
-    }
-  }
+/** The stages of one run of a migration. A version without one reads no table. */
+export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage[] {
+  if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
+  const stages = versionsBetween(versions, from, to).map((version): Stage => {
+    const { tables, references } = schemaOf(version);
+    const before = schemaOf(versionAt(versions, version.number - 1));
+    const changes = new Changes(before.definitions.values());
+    const checks = (): Check[] => {
+      const broken = references.filter((each) => changes.mayBreak(each));
+      const changed = (isTrial && version.number === to ? tables : []).filter(({ name }) =>
+        stages.some((each) => each.changes.concerns(name)),
+      );
+      return [
+        temporaryCheck,
+        definitionsCheck(version),
+        ...(changes.isEmpty ? [] : [parentIndexCheck]),
+        ...[...new Set(broken.map(({ child }) => child.table))].map(foreignKeyCheck),
+        ...changed.flatMap(rowChecks),
+      ];
+    };
+    return { step: version.definition.migrate ?? '', changes, checks };
+  });
+  return stages;
+}
+
+function definitionsCheck(version: Version): Check {
+  return {
+    sql: definitionsSql,
+    subject: 'the schema',
+    problemOf(found) {
+      const difference = differenceFrom(definitionsOf(found), version);
+      return difference && `after migrate, the database ${difference}`;
+    },
+  };
+}
+
+/** SQLite computes a new generated column only when a row is read or moved. */
+function rowChecks({ name, identity, key, computedColumns = [] }: Table): Check[] {
+  const from = `FROM ${quoted(name)}`;
+  const subject = `the rows of "${name}"`;
+  const last: Check = {
+    sql: `SELECT 1 ${from} WHERE ${rowid} = ${lastRowid}`,
+    subject,
+    problemOf: ([row]) => row && `a rowid of "${name}" must be below ${lastRowid}`,
+  };
+  const computing = (key === undefined ? [] : computedColumns).map(
+    (column): Check => ({
+      sql: `SELECT count(${column}) ${from}`,
+      subject,
+      problemOf: () => undefined,
+    }),
+  );
+  return identity[0] === rowid ? [last, ...computing] : computing;
 }
 
 /** @throws APPLY_FAILED the database is in another version, or the schema was changed in place */
 export function checkStored(connection: Connection, versions: Versions, number: number): void {
-  const difference = number && differenceFrom(connection, versionAt(versions, number));
+  const difference =
+    number && differenceFrom(definitionsIn(connection), versionAt(versions, number));
   if (typeof difference !== 'string') return;
   throw new FreeKommanderError(
     `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node`,
@@ -148,33 +202,7 @@ export function checkStored(connection: Connection, versions: Versions, number: 
   );
 }
 
-function define(
-  connection: Connection,
-  step: string | ((database: Database) => unknown),
-  sources: Sources,
-): void {
-  const database = databaseOf(() => connection);
-  try {
-    connection.within({ role: 'migration', sources }, () =>
-      typeof step === 'string' ? database.exec(step) : step(database),
-    );
-  } catch (cause) {
-    const sql = failedStatements.get(cause as object);
-    if (sql === undefined) throw cause;
-    throw new Error(`${reasonOf(cause)}: ${shownSql(sql).trim()}`, { cause });
-  }
-  const [temporary] = rows<Named>(connection, 'SELECT name FROM temp.sqlite_schema');
-  if (temporary !== undefined)
-    throw new Error(`"${temporary.name}" is temporary, and would be gone after a restart`);
-  const orphans = 'SELECT "table", CAST(rowid AS TEXT) AS id FROM pragma_foreign_key_check';
-  const orphan = connection.raw.prepare(orphans).get();
-  const row = typeof orphan?.id === 'string' ? `: rowid ${orphan.id}` : '';
-  if (orphan !== undefined)
-    throw new Error(`a row of "${String(orphan.table)}" violates a foreign key${row}`);
-}
-
-function differenceFrom(connection: Connection, version: Version): string | undefined {
-  const found = definitionsIn(connection);
+function differenceFrom(found: Definitions, version: Version): string | undefined {
   const { definitions } = schemaOf(version);
   for (const name of new Set([...definitions.keys(), ...found.keys()])) {
     const [has, wanted] = [found.get(name), definitions.get(name)];
@@ -198,17 +226,47 @@ const ofApplication = `name NOT GLOB 'sqlite_*' AND name NOT GLOB '${ownPrefix}*
 const tableList = `FROM pragma_table_list WHERE schema = 'main' AND ${ofApplication}`;
 
 /** The tables behind a virtual table are left out, because they depend on the version of SQLite. */
+const definitionsSql = `SELECT iif(type = 'trigger', 'trigger ', '') || lower(name) AS title, sql
+  FROM main.sqlite_schema WHERE ${ofApplication} AND name NOT IN (SELECT name ${tableList} AND type = 'shadow')`;
+
 function definitionsIn(connection: Connection): Definitions {
-  const found = rows<{ readonly title: string; readonly sql: string }>(
-    connection,
-    `SELECT iif(type = 'trigger', 'trigger ', '') || lower(name) AS title, sql
-      FROM main.sqlite_schema WHERE ${ofApplication} AND name NOT IN (SELECT name ${tableList} AND type = 'shadow')`,
+  return definitionsOf(rows(connection, definitionsSql));
+}
+
+function definitionsOf(found: readonly CheckedRow[]): Definitions {
+  return new Map(found.map(({ title, sql }) => [title as string, sql as string]));
+}
+
+function referencesIn(connection: Connection, tables: readonly Table[]): Reference[] {
+  /** @param column null stands for the primary key */
+  const sideOf = (table: string, column: string | null): KeySide => {
+    const ordinary = columnsOf(connection, table);
+    const primary = ordinary.filter(({ pk }) => pk > 0).map(({ name }) => name);
+    if (column === null) return { table, columns: primary };
+    return {
+      table,
+      columns: ordinary.some((each) => isNamed(each, column)) ? [column] : undefined,
+    };
+  };
+  return tables.flatMap(({ name }) =>
+    rows<{ readonly table: string; readonly from: string; readonly to: string | null }>(
+      connection,
+      'SELECT * FROM pragma_foreign_key_list(?)',
+      name,
+    ).map(({ table, from, to }) => ({
+      child: sideOf(name, from),
+      parent: tables.some((each) => isNamed(each, table)) ? sideOf(table, to) : undefined,
+    })),
   );
-  return new Map(found.map(({ title, sql }) => [title, sql]));
+}
+
+function isNamed({ name }: Named, wanted: string): boolean {
+  return name.toLowerCase() === wanted.toLowerCase();
 }
 
 function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Table[] {
   const sql = `SELECT name, wr ${tableList} AND type = 'table' ORDER BY lower(name)`;
+  const computed = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 2';
   return rows<Named & { readonly wr: number }>(connection, sql).map(({ name, wr }) => {
     const primary = rows<Named & { readonly coll: string; readonly desc: number }>(
       connection,
@@ -222,6 +280,7 @@ function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Tab
     return {
       name,
       columns: columnsOf(connection, name).map((column) => quoted(column.name)),
+      computedColumns: rows<Named>(connection, computed, name).map((column) => quoted(column.name)),
       identity: wr ? primary.map((part) => quoted(part.name)) : [rowid],
       collations: wr ? primary.map((part) => quoted(part.coll)) : [],
       order: wr ? terms.join() : rowid,

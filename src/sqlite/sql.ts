@@ -104,8 +104,8 @@ function isInTrigger(tokens: readonly Token[]): boolean {
 
 function effectOf(tokens: readonly Token[]): SqlStatement['effect'] {
   const words = tokens.map(wordOf);
-  // Tools write this pragma into their migrations. The library has turned foreign keys off there.
-  if (words[0] === 'pragma' && words[1] === 'foreign_keys') return 'none';
+  // Tools write these into their migrations. The library has turned foreign keys off there.
+  if (words[0] === 'pragma' && /^(?:defer_)?foreign_keys$/.test(words[1] ?? '')) return 'none';
   if (schemaVerbs.includes(words[0] ?? '')) return 'define';
   // These words are reserved, so they are no names. REPLACE is also a function, but needs INTO.
   return words.some((word) => /^(?:into|update|delete)$/.test(word)) ? 'write' : 'read';

@@ -2,6 +2,7 @@
 // command one savepoint. `database-file.ts` opens and closes the file.
 
 import { FreeKommanderError } from '../base/errors.ts';
+import type { MigrationKind } from '../ports/service-steps.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
@@ -30,12 +31,13 @@ import { tableHashes } from './digest.ts';
 import { inlineDisk } from './disk.ts';
 import * as disk from './files.ts';
 import { isFull } from './health.ts';
+import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
 import { changeRows } from './operators/changing.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
 import { outlastingSearches } from './ranked-search.ts';
-import { checkStored, migrate } from './schema.ts';
+import { checkStored, migrate, schemaOf } from './schema.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
 interface Blank {
@@ -54,6 +56,7 @@ export class SqliteStore implements ServiceStore {
   readonly #instance: Instance<object>;
   readonly #outcomes: Codec<unknown>;
   readonly #file: DatabaseFile;
+  readonly #migrator: Migrator;
   /** The connection on which the application's code runs. */
   #active: Connection | undefined;
   /** No entry up to this index is given to `applying` again. */
@@ -65,6 +68,7 @@ export class SqliteStore implements ServiceStore {
     this.#versions = versions;
     this.#instance = instance;
     this.#file = new DatabaseFile(versions, instance);
+    this.#migrator = new Migrator(versions, instance, this.#file);
     this.#outcomes = outcomeCodec(versions.newest.definition.resultCodec ?? dataCodec);
     const isCompared = versions.all.every(({ definition }) => definition.compare !== false);
     this.methods = {
@@ -73,7 +77,7 @@ export class SqliteStore implements ServiceStore {
       appliedIndex: (settledIndex) => this.#durableIndex(settledIndex),
       snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
-      tryVersion: (number) => this.#tryVersion(number),
+      tryVersion: (number) => this.#migrator.tryVersion(number),
       // Without keys, the node calls this only to empty the replica.
       restoreRange: (...given) => this.#restoreRange(...given),
       ...(canSplit && { snapshotRange: (range) => this.#snapshotRange(range) }),
@@ -116,13 +120,23 @@ export class SqliteStore implements ServiceStore {
     return this.#found()?.connection.misfitCount ?? 0;
   }
 
+  get migrationStep(): string | undefined {
+    return this.#migrator.step;
+  }
+
+  migrationKindOf(version: Version): MigrationKind {
+    return this.#migrator.kindOf(version);
+  }
+
   applying(
     entries: readonly CommittedEntry[],
     outcomeOf: (entry: CommittedEntry) => unknown,
   ): unknown[] | Promise<unknown[]> {
     const apply = (): unknown[] | Promise<unknown[]> => {
-      const { hold } = this.#created().log;
-      return hold === undefined ? this.#applyBatch(entries, outcomeOf) : hold.then(apply);
+      const database = this.#created();
+      if (database.log.hold !== undefined) return database.log.hold.then(apply);
+      const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
+      return this.#migrator.applying(database, batch);
     };
     try {
       const outcomes = apply();
@@ -187,12 +201,15 @@ export class SqliteStore implements ServiceStore {
     changeRows(this.#created(), changes, sources);
   }
 
-  switchTo({ number }: Version, sources: Sources): void {
+  switchTo(version: Version, sources: Sources): void {
+    if (this.#migrator.standIn !== undefined) return this.#migrator.standIn(sources);
     const database = this.#created();
     // The first version is chosen by a command, which runs in the same entry and needs them.
     this.#areForeignKeysOff = this.header.version > 0;
-    if (this.#areForeignKeysOff) open.setForeignKeys(database, 'OFF');
-    open.switchVersion(database, number, sources);
+    const isHistory = this.header.version === 0 && schemaOf(version).isHistory;
+    if (this.#areForeignKeysOff || isHistory) open.setForeignKeys(database, 'OFF');
+    open.switchVersion(database, version.number, sources);
+    if (isHistory) open.setForeignKeys(database, 'ON');
   }
 
   #applyBatch(
@@ -257,6 +274,8 @@ export class SqliteStore implements ServiceStore {
       const connection = new Connection(':memory:');
       blank = { connection, own: new OwnTables(connection, '') };
       const sources = { key: '', timeMs: 0, random: () => 0 };
+      if (schemaOf(this.#versions.newest).isHistory)
+        connection.raw.exec('PRAGMA foreign_keys = OFF');
       migrate(connection, this.#versions, { from: 0, to: this.#versions.newest.number, sources });
       blanks.set(this.#versions, blank);
     }
@@ -281,20 +300,6 @@ export class SqliteStore implements ServiceStore {
       }
       // A log that was deleted meanwhile has made nothing durable.
       if (database.log.isAttached()) return index;
-    }
-  }
-
-  async #tryVersion(number: number): Promise<void> {
-    const { version } = this.header;
-    if (version === 0 || version >= number) return;
-    while (this.#created().log.hold !== undefined) await this.#created().log.hold;
-    const database = this.#created();
-    try {
-      open.tryVersion(database, number);
-    } catch (error) {
-      this.#file.noteFailure(database.connection);
-      if (database.connection.failure === undefined) database.log.dropUncommitted();
-      throw error;
     }
   }
 

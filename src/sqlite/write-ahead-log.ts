@@ -94,6 +94,7 @@ export class WriteAheadLog {
   #isClosed = false;
   #areNamesSynced = false;
   readonly #running = new Set<Promise<unknown>>();
+  readonly #closing = new AbortController();
 
   constructor(files: Files, connection: Connection) {
     this.#files = files;
@@ -101,6 +102,11 @@ export class WriteAheadLog {
     this.#log = openSync(`${files.path}-wal`, 'r+');
     this.#file = openSync(files.path, 'r+');
     this.#committedBytes = fstatSync(this.#log).size;
+  }
+
+  /** Tells long work to end, because `close` waits for it. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
   }
 
   /** A number in the header of the database. */
@@ -171,7 +177,11 @@ export class WriteAheadLog {
 
   /** After a rollback, frees the room that SQLite would keep for later transactions. */
   dropUncommitted(): void {
-    if (this.hold === undefined && fstatSync(this.#log).size > this.#committedBytes)
+    if (this.hold === undefined) this.#cutToCommits();
+  }
+
+  #cutToCommits(): void {
+    if (fstatSync(this.#log).size > this.#committedBytes)
       ftruncateSync(this.#log, this.#committedBytes);
   }
 
@@ -190,6 +200,32 @@ export class WriteAheadLog {
   async exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
     const end = await this.#turn();
     return work().finally(end);
+  }
+
+  /**
+   * Runs `work`, in which another process writes, while entries and checkpoints wait. It gets the
+   * function that frees the room of a transaction which that process has not committed.
+   */
+  lending(work: (dropUncommitted: () => void) => Promise<void>): Promise<void> {
+    const drop = (): void => this.#cutToCommits();
+    return this.exclusively(() => this.#holding(() => this.#track(() => work(drop))));
+  }
+
+  /**
+   * Another process is about to commit, so nothing may be cut off the log until `noteCommit`.
+   * @returns the function to call if it is certain that there was no commit
+   */
+  expectCommit(): () => void {
+    const committedBytes = this.#committedBytes;
+    this.#committedBytes = Number.POSITIVE_INFINITY;
+    return () => {
+      this.#committedBytes = committedBytes;
+    };
+  }
+
+  /** Runs `work` on other files of the database. `close` waits for it. */
+  beside(work: () => Promise<void>): Promise<void> {
+    return this.#track(work);
   }
 
   /** Runs `work`, which reads the database on a connection of its own. */
@@ -243,13 +279,13 @@ export class WriteAheadLog {
     const files = this.#files;
     const { DatabaseSync, backup } = loadSqlite();
     const work = async (): Promise<void> => {
-      if (!this.#hasRoomForCopies() || !this.isAttached()) throw new Error('it must be put off');
+      if (!this.hasRoomForCopies() || !this.isAttached()) throw new Error('it must be put off');
       await copyRowsTo(files, {
         source: files.path,
         target: files.rewritePath,
         isShrinkable: false,
       });
-      this.#checkAttached();
+      this.checkAttached();
       const copy = new DatabaseSync(files.rewritePath);
       await backup(copy, files.path, { rate: 4_096 }).finally(() => {
         copy.close();
@@ -287,6 +323,7 @@ export class WriteAheadLog {
   /** Closes the connection too. */
   async close(): Promise<void> {
     this.#connection.refuse();
+    this.#closing.abort(this.#connection.failure);
     await Promise.allSettled(this.#running);
     this.#closeFiles();
   }
@@ -311,7 +348,7 @@ export class WriteAheadLog {
     const files = this.#files;
     await removeFile(files, files.copyPath);
     this.#connection.check();
-    if (!this.#hasRoomForCopies()) return false;
+    if (!this.hasRoomForCopies()) return false;
     const isShrinkable = this.pragma('auto_vacuum') > 0;
     try {
       await this.#track(() => copyRowsTo(files, { source, target: files.copyPath, isShrinkable }));
@@ -324,7 +361,7 @@ export class WriteAheadLog {
   }
 
   /** The copy is written once more: to the store of snapshots, or to the log. */
-  #hasRoomForCopies(): boolean {
+  hasRoomForCopies(): boolean {
     return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
   }
 
@@ -400,7 +437,7 @@ export class WriteAheadLog {
     const settings = walSettings(this.#files, this.#keptBytes);
     const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...then];
     const begin = (): void => {
-      this.#checkAttached();
+      this.checkAttached();
       onTurn?.();
     };
     const rows = await this.#track(() => {
@@ -411,14 +448,14 @@ export class WriteAheadLog {
   }
 
   #pin(): DatabaseSync {
-    this.#checkAttached();
+    this.checkAttached();
     this.#reader ??= new (loadSqlite().DatabaseSync)(this.#files.path);
     this.#reader.exec('PRAGMA busy_timeout = 1000; BEGIN; PRAGMA user_version');
     return this.#reader;
   }
 
   /** A new connection would create another log, and take it for the one that is deleted. */
-  #checkAttached(): void {
+  checkAttached(): void {
     this.#connection.check();
     if (!this.isAttached()) throw new Error('its write-ahead log was deleted');
   }

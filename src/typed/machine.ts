@@ -5,6 +5,7 @@
 import { correctedBeforeMs, stampMsFor } from '../base/log-time.ts';
 import type { Agenda, JournalStage } from '../ports/service-steps.ts';
 import type { CommittedEntry, ProposalInput, StateMachine } from '../ports/state-machine.ts';
+import { systemClock } from '../time/system-clock.ts';
 import { outcomeCodec } from './commands/outcome.ts';
 import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
 import { checkClientNumbers } from './data/json-codec.ts';
@@ -211,7 +212,8 @@ function stateMachineOf(
     agenda: () => agendaOf(replica),
     async tryVersion(to) {
       await store.methods.tryVersion?.(to);
-      checkTimers(versions, store.timers, { from: store.header.version, to });
+      const span = { from: store.header.version, to };
+      await checkTimers(versions, store.timers, span, instance.home?.clock ?? systemClock);
     },
     ...((queries || !newest.isPlain) && { query }),
     ...(accepts && {
@@ -250,7 +252,14 @@ function agendaOf(replica: Replica): Agenda {
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
+    ...(header.version === version.number &&
+      version !== versions.newest && { _migrations: migrationsOf(replica) }),
   };
+}
+
+function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
+  const later = versions.all.filter(({ number }) => number > store.header.version);
+  return { kinds: later.map((each) => store.migrationKindOf(each)), step: store.migrationStep };
 }
 
 function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {

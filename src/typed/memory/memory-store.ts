@@ -3,6 +3,7 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { nextTurn } from '../../base/sleep.ts';
+import type { MigrationKind } from '../../ports/service-steps.ts';
 import {
   asCaptured,
   type CapturePurpose,
@@ -158,6 +159,13 @@ export class MemoryStore implements ServiceStore {
     return read();
   }
 
+  /** Another codec may fail at the state, which only encoding all of it shows. */
+  migrationKindOf({ number, definition }: Version): MigrationKind {
+    const { stateCodec } = versionAt(this.#versions, number - 1).definition;
+    const isSame = definition.migrate === undefined && definition.stateCodec === stateCodec;
+    return isSame ? 'none' : 'blocking';
+  }
+
   switchTo(version: Version): void {
     const contents = this.#contents;
     this.#states = statesOf(version);
@@ -180,6 +188,7 @@ export class MemoryStore implements ServiceStore {
     const isChanged = steps.some(({ definition }) => definition.migrate !== undefined);
     const contents = contentsOf(isChanged ? copy() : state, { ...header });
     migrate(this.#versions, contents, number);
+    if (steps.every((step) => this.migrationKindOf(step) === 'none')) return;
     // The checkpoint after the switch must be able to store the new state.
     const pieces = statesOf(versionAt(this.#versions, number)).partBytes(contents.state);
     if (pieces instanceof Uint8Array) return;

@@ -2,6 +2,7 @@
 // timers and the journal. The state is kept in memory or in SQLite. Everything else about services
 // is written once, on top of this interface.
 
+import type { MigrationKind } from '../../ports/service-steps.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { CommandContext, QueryContext } from '../commands/operations.ts';
 import type { Instance } from '../instance.ts';
@@ -90,6 +91,10 @@ export interface ServiceStore {
   readonly fileBytes?: number | undefined;
   /** Grows with every statement that cannot be prepared. */
   readonly misfitCount?: number;
+  /** What a migration in another process is doing, in a few words. */
+  readonly migrationStep?: string | undefined;
+  /** How the migration to a version runs, from the one before it. */
+  migrationKindOf(version: Version): MigrationKind;
   /** Reads the application's tables for an operator, off the event loop. */
   select?(request: SqlRequest): Promise<SqlPage>;
   /** Changes all of these rows or none, during `applying`. Throws why it has changed none. */

@@ -2,7 +2,9 @@
 // has when it fires, so a version that drops or changes that command must say what becomes of it.
 
 import { isDeepStrictEqual, types } from 'node:util';
+import { nextTurn } from '../../base/sleep.ts';
 import { watch } from '../../base/thenables.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Operation } from '../commands/operations.ts';
 import { parsed, type Schema } from '../commands/schema.ts';
 import { reasonOf } from '../commands/thrown.ts';
@@ -15,6 +17,9 @@ interface Span {
   readonly from: number;
   readonly to: number;
 }
+
+/** The timers that a trial checks before other work gets its turn. */
+const checkedPerTurn = 1_024;
 
 /** Throws what `migrateTimer` throws. */
 export function migrateTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
@@ -60,11 +65,18 @@ function keyFor(operation: Operation, { input }: Timer): string {
   }
 }
 
-/** Throws if a timer could not fire after the switch. It changes nothing. */
-export function checkTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
+/** Rejects if a timer could not fire after the switch. Entries may be applied meanwhile. */
+export async function checkTimers(
+  versions: Versions,
+  timers: TimerTable,
+  { from, to }: Span,
+  clock: Clock,
+): Promise<void> {
   if (from === 0 || from >= to) return;
   const steps = versionsBetween(versions, from, to);
+  let count = 0;
   for (const first of timers.all()) {
+    if (++count % checkedPerTurn === 0) await nextTurn(clock);
     let timer: Timer | undefined = first;
     for (const version of steps) {
       timer &&= migrated(version, timer);

@@ -1,0 +1,225 @@
+// Reads from the statements of a migration which foreign keys they can have broken, because a check
+// reads every row of a table. In doubt a table counts as changed: a needless check only costs time.
+
+import { type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
+
+/** The columns on one side of a foreign key. */
+export interface KeySide {
+  readonly table: string;
+  /** Undefined if they may depend on any column, as generated ones do. */
+  readonly columns: readonly string[] | undefined;
+}
+
+/** One pair of columns of a foreign key. */
+export interface Reference {
+  readonly child: KeySide;
+  /** Undefined if the parent is no ordinary table of the schema. */
+  readonly parent: KeySide | undefined;
+}
+
+/** What may have happened to the rows of one table. */
+interface Change {
+  isInserted: boolean;
+  isDeleted: boolean;
+  readonly updatedColumns: Set<string>;
+}
+
+const rowidNames = ['rowid', 'oid', '_rowid_'];
+
+/** What the statements of one migration can have changed, directly or through triggers. */
+export class Changes {
+  readonly #changes = new Map<string, Change>();
+  /** The `CREATE TABLE` and `CREATE TRIGGER` statements so far, with the tables they belong to. */
+  readonly #definitions: { readonly table: string; readonly tokens: readonly Token[] }[] = [];
+  /** A renamed table or column counts as the same under both names, before and after. */
+  readonly #aliases = new Map<string, string>();
+  readonly #altered = new Set<string>();
+  /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
+  #isReplacing = false;
+  #unread: Iterable<string>;
+  #isEmpty = true;
+
+  /** @param definitions the `CREATE` statements of the version before */
+  constructor(definitions: Iterable<string>) {
+    this.#unread = definitions;
+  }
+
+  /** Whether no statement has written a row or changed a definition. */
+  get isEmpty(): boolean {
+    return this.#isEmpty;
+  }
+
+  /** Takes a statement that is about to run, however often. */
+  note({ tokens, effect }: SqlStatement): void {
+    if (effect === 'read' || effect === 'none') return;
+    this.#isEmpty = false;
+    if (effect === 'write') return this.#noteWrite(tokens);
+    const verb = wordOf(tokens[0]);
+    const name = objectOf(tokens, 'table');
+    if (verb === 'create') this.#noteDefinition(tokens);
+    if (name === undefined) return;
+    if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
+    else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
+  }
+
+  /** Whether the rows or the columns of a table may be others than before. */
+  concerns(table: string): boolean {
+    this.#followTriggers();
+    return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSame(each, table));
+  }
+
+  /** Whether a row may violate this foreign key, which held before. */
+  mayBreak({ child, parent }: Reference): boolean {
+    this.#followTriggers();
+    if (parent === undefined) return this.#changes.size > 0;
+    return (
+      this.#changesOf(child.table).some((each) => each.isInserted || this.#updates(each, child)) ||
+      this.#changesOf(parent.table).some(
+        (each) => each.isDeleted || this.#isReplacing || this.#updates(each, parent),
+      )
+    );
+  }
+
+  #noteWrite(tokens: readonly Token[]): void {
+    this.#isReplacing ||= hasReplace(tokens);
+    const columns = tokens.flatMap((token, at) =>
+      wordOf(token) === 'set' ? assignedColumns(tokens, at + 1) : [],
+    );
+    for (const [at, token] of tokens.entries()) {
+      const word = wordOf(token);
+      const next = wordOf(tokens[at + 1]);
+      const isDelete = word === 'delete' && next === 'from';
+      // The `DO UPDATE SET` of an upsert concerns the table of its insert.
+      if (word !== 'into' && !isDelete && (word !== 'update' || next === 'set')) continue;
+      const skipped = isDelete ? 1 : word === 'update' && next === 'or' ? 2 : 0;
+      const change = this.#changeOf(nameAt(tokens, at + 1 + skipped).value);
+      change.isInserted ||= word === 'into';
+      change.isDeleted ||= isDelete;
+      for (const column of columns) change.updatedColumns.add(column);
+    }
+  }
+
+  #noteDefinition(tokens: readonly Token[]): void {
+    const on = tokens.findIndex((token) => wordOf(token) === 'on');
+    const table = objectOf(tokens, 'trigger') ? nameAt(tokens, on + 1) : objectOf(tokens, 'table');
+    if (table !== undefined) this.#definitions.push({ table: table.value, tokens });
+  }
+
+  /** @param tokens those after the name of the table */
+  #noteAlteration(table: string, tokens: readonly Token[]): void {
+    const words = tokens.map(wordOf);
+    const names = tokens.map(({ value }) => plain(value));
+    const last = names.at(-1) ?? '';
+    this.#altered.add(table);
+    if (words[0] === 'rename') this.#join(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
+    // The column may be added again, without its values.
+    else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
+    else if (words.includes('references')) {
+      // A new column is NULL, which refers to nothing, unless it is given a value.
+      const hasValues = ['default', 'as', 'foreign'].some((word) => words.includes(word));
+      if (hasValues) this.#changeOf(table).isInserted = true;
+    }
+  }
+
+  /** Every trigger of a changed table counts as fired, whatever its event and its condition. */
+  #followTriggers(): void {
+    if (this.#changes.size === 0) return;
+    for (const sql of this.#unread)
+      for (const { tokens } of statementsOf(sql)) this.#noteDefinition(tokens);
+    this.#unread = [];
+    for (;;) {
+      const at = this.#definitions.findIndex(({ table }) => this.#changesOf(table).length > 0);
+      const [reached] = at < 0 ? [] : this.#definitions.splice(at, 1);
+      if (reached === undefined) return;
+      const { tokens } = reached;
+      if (objectOf(tokens, 'trigger') === undefined) this.#isReplacing ||= hasReplace(tokens);
+      else this.#noteWrite(tokens);
+    }
+  }
+
+  #changeOf(table: string): Change {
+    const change = this.#changes.get(table) ?? {
+      isInserted: false,
+      isDeleted: false,
+      updatedColumns: new Set<string>(),
+    };
+    this.#changes.set(table, change);
+    return change;
+  }
+
+  #changesOf(table: string): Change[] {
+    return [...this.#changes].flatMap(([name, each]) => (this.#isSame(name, table) ? each : []));
+  }
+
+  #updates({ updatedColumns }: Change, { columns }: KeySide): boolean {
+    if (columns === undefined) return updatedColumns.size > 0;
+    const keyNames = [...columns, ...rowidNames];
+    return [...updatedColumns].some((each) => keyNames.some((key) => this.#isSame(each, key)));
+  }
+
+  #join(one: string, other: string): void {
+    if (!this.#isSame(one, other)) this.#aliases.set(this.#lastName(one), this.#lastName(other));
+  }
+
+  #isSame(one: string, other: string): boolean {
+    return this.#lastName(plain(one)) === this.#lastName(plain(other));
+  }
+
+  #lastName(name: string): string {
+    let last = name;
+    for (let next = this.#aliases.get(last); next !== undefined; next = this.#aliases.get(last))
+      last = next;
+    return last;
+  }
+}
+
+/** A name in one spelling, however it was quoted. */
+function plain(name: string): string {
+  return name.toLowerCase().replace(/["'`]/g, '');
+}
+
+interface Name {
+  readonly value: string;
+  /** The position of the next token. */
+  readonly end: number;
+}
+
+/** The name that begins at a position, without its schema. */
+function nameAt(tokens: readonly Token[], position: number): Name {
+  const at = isSign(tokens[position + 1], '.') ? position + 2 : position;
+  return { value: plain(tokens[at]?.value ?? ''), end: at + 1 };
+}
+
+/** What a `CREATE`, `ALTER` or `DROP` names, if that is of this kind. */
+function objectOf(tokens: readonly Token[], kind: 'table' | 'trigger'): Name | undefined {
+  const words = tokens.slice(0, 6).map(wordOf);
+  const at = ['temp', 'temporary', 'virtual'].includes(words[1] ?? '') ? 2 : 1;
+  if (words[at] !== kind) return undefined;
+  const exists = words.indexOf('exists');
+  return nameAt(tokens, words[at + 1] === 'if' && exists > 0 ? exists + 1 : at + 1);
+}
+
+/** The names to the left of each `=` of a `SET`, and perhaps some more. */
+function assignedColumns(tokens: readonly Token[], start: number): string[] {
+  const columns: string[] = [];
+  let isLeft = true;
+  let depth = 0;
+  for (const token of tokens.slice(start)) {
+    if (isSign(token, '(')) depth += 1;
+    else if (isSign(token, ')')) depth -= 1;
+    else if (depth === 0 && (wordOf(token) === 'where' || isSign(token, ';'))) break;
+    else if (depth === 0 && isSign(token, ',')) isLeft = true;
+    else if (depth === 0 && isSign(token, '=')) isLeft = false;
+    else if (isLeft && token.kind !== 'sign') columns.push(plain(token.value));
+  }
+  return columns;
+}
+
+/** Whether the word stands for the conflict resolution, and not for the function. */
+function hasReplace(tokens: readonly Token[]): boolean {
+  return tokens.some((token, at) => wordOf(token) === 'replace' && !isSign(tokens[at + 1], '('));
+}
+
+function isSign(token: Token | undefined, sign: string): boolean {
+  return token?.kind === 'sign' && token.value === sign;
+}

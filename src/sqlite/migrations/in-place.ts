@@ -1,0 +1,56 @@
+// Lets a process write to a partition's database, in one transaction, while the node's own
+// connection only reads. A process that is killed before its commit leaves nothing behind.
+
+import { isFull } from '../health.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import { ownStatements } from '../own-tables.ts';
+import { fullCode } from '../result-codes.ts';
+import type { Span } from '../schema.ts';
+import { walSettings } from '../write-ahead-log.ts';
+import type { Moment, RemoteConnection } from './remote.ts';
+
+/** One attempt at a trial or a switch. */
+export interface Job {
+  readonly database: OpenDatabase;
+  readonly span: Span;
+  /** Lends a process, which is ended when the attempt is no longer wanted. */
+  readonly withRemote: (use: (remote: RemoteConnection) => Promise<void>) => Promise<void>;
+  /** Is told in a few words what runs next. */
+  readonly onStep: (step: string) => void;
+}
+
+interface Lent {
+  readonly moment: Moment;
+  /** From `log.lending`. */
+  readonly dropUncommitted: () => void;
+}
+
+/** Runs `work` in a transaction, which is undone unless `work` commits it. */
+export async function inPlace(
+  { database, withRemote }: Job,
+  { moment, dropUncommitted }: Lent,
+  work: (remote: RemoteConnection) => Promise<void>,
+): Promise<void> {
+  const { files, log } = database;
+  try {
+    await withRemote(async (remote) => {
+      try {
+        log.checkAttached();
+        await remote.open(files.path, moment);
+        await remote.exec([...walSettings(files), 'BEGIN IMMEDIATE']);
+        // Otherwise the process has made a log of its own, of which the node would see nothing.
+        log.checkAttached();
+        await remote.run(ownStatements.resetCounters);
+        await work(remote);
+      } catch (error) {
+        // Once the room is given back, a quota would look like a damaged disk.
+        if (!isFull(error, files)) throw error;
+        throw Object.assign(new Error((error as Error).message), { errcode: fullCode });
+      }
+      // The work is done, so it does not matter if the process is killed now.
+      await remote.close().catch(() => remote.end());
+    });
+  } finally {
+    dropUncommitted();
+  }
+}

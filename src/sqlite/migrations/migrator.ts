@@ -1,0 +1,257 @@
+// Decides where the migrations of one replica run, and begins them anew if their process is killed.
+// SQL runs in a process. A function runs on the event loop, and so does SQL where no process can be
+// started, or under the clock of a test. Both ways give the same database.
+
+import { decode } from '../../base/codec.ts';
+import { FreeKommanderError } from '../../base/errors.ts';
+import { sleep } from '../../base/sleep.ts';
+import {
+  type MigrationKind,
+  serviceStepCodec,
+  serviceStepType,
+} from '../../ports/service-steps.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { Instance } from '../../typed/instance.ts';
+import { type Version, type Versions, versionsBetween } from '../../typed/service/versions.ts';
+import type { DatabaseFile, Opened } from '../database-file.ts';
+import { tryVersion } from '../open-database.ts';
+import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
+import type { Span } from '../schema.ts';
+import { statementsOf } from '../sql.ts';
+import type { Job } from './in-place.ts';
+import { type RemoteConnection, withRemote } from './remote.ts';
+import { type StandIn, switchRemotely } from './switch.ts';
+import { tryRemotely } from './trial.ts';
+
+export const migratorLimits = {
+  /** The processes that may be killed before a trial fails, or a switch stops its replica. */
+  attemptsMax: 5,
+  /** Before the second attempt. It doubles. */
+  pauseMs: 100,
+};
+
+/** The two ways in which a store applies the entries of a batch. */
+export interface Batch {
+  readonly entries: readonly CommittedEntry[];
+  /** Applies one entry within the open transaction. */
+  readonly outcomeOf: (entry: CommittedEntry) => unknown;
+  /** Applies and commits all. */
+  readonly apply: () => unknown[];
+}
+
+export class Migrator {
+  /** What the process is doing, in a few words. */
+  step: string | undefined;
+  /** Set while `switchTo` must call this, instead of migrating. */
+  standIn: StandIn | undefined;
+  readonly #versions: Versions;
+  readonly #instance: Instance<object>;
+  readonly #file: DatabaseFile;
+  readonly #areEmpty = new Map<Version, boolean>();
+  #hasStartFailed = false;
+  /** Ends the trial that is under way. */
+  #trial: AbortController | undefined;
+
+  constructor(versions: Versions, instance: Instance<object>, file: DatabaseFile) {
+    this.#versions = versions;
+    this.#instance = instance;
+    this.#file = file;
+  }
+
+  /** How the migration to a version runs, from the one before it. */
+  kindOf(version: Version): MigrationKind {
+    const { migrate = '' } = version.definition;
+    if (typeof migrate !== 'string') return 'blocking';
+    const isEmpty =
+      this.#areEmpty.get(version) ?? statementsOf(migrate).every(({ effect }) => effect === 'none');
+    this.#areEmpty.set(version, isEmpty);
+    if (isEmpty) return 'none';
+    return this.#wantsProcess() && processObstacle() === undefined ? 'concurrent' : 'blocking';
+  }
+
+  /**
+   * Entries may be applied meanwhile.
+   * @throws what the switch would throw; PARTITION_BUSY if the database has changed under the trial
+   */
+  async tryVersion(to: number): Promise<void> {
+    const database = await this.#file.attached();
+    const span = { from: database?.own.summary.header.version ?? 0, to };
+    if (database === undefined || span.from === 0 || span.from >= to) return;
+    // The schemas were compared when the version was defined.
+    if (this.#kindsOf(span).every((kind) => kind === 'none')) return;
+    const trial = new AbortController();
+    this.#trial = trial;
+    const isOvertaken = (): boolean =>
+      database !== this.#file.found() || database.own.summary.header.version !== span.from;
+    try {
+      const isDone = await this.#remotely(span, trial.signal, (job) => {
+        if (isOvertaken()) throw overtaken();
+        return tryRemotely(job);
+      });
+      if (!isDone) await this.#tryInline(database, to);
+    } catch (error) {
+      if (isOvertaken()) throw overtaken();
+      this.#file.noteIfDamage(error);
+      throw error;
+    }
+  }
+
+  /** Applies a batch. If that is a switch for a process, entries and the caller wait for it. */
+  applying(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
+    const span = this.#switchIn(database, batch.entries);
+    if (span === undefined) return batch.apply();
+    this.#trial?.abort(overtaken());
+    return this.#switch(span, batch);
+  }
+
+  /** The node gives a step to its machine alone. */
+  #switchIn({ own: { summary } }: Opened, entries: readonly CommittedEntry[]): Span | undefined {
+    const [entry] = entries;
+    if (entries.length !== 1 || entry?.type !== serviceStepType || entry.index <= summary.index)
+      return undefined;
+    const step = decode(serviceStepCodec, entry.data);
+    const from = summary.header.version;
+    if (step.kind !== 'switch' || from === 0 || step.version <= from) return undefined;
+    // For lack of the code, the entry fails in the usual way.
+    if (step.version > this.#versions.newest.number) return undefined;
+    const span = { from, to: step.version };
+    return this.#kindsOf(span).some((kind) => kind !== 'none') ? span : undefined;
+  }
+
+  #switch(span: Span, batch: Batch): unknown[] | Promise<unknown[]> {
+    if (this.#isInline(span)) return batch.apply();
+    const entry = batch.entries[0] as CommittedEntry;
+    let outcomes: unknown[] | undefined;
+    let hasApplied = false;
+    const attempt = (job: Job): Promise<void> =>
+      switchRemotely(job, {
+        entry,
+        rehearse: (standIn) => this.#standingIn(standIn, () => batch.outcomeOf(entry)),
+        apply: (standIn) => {
+          hasApplied = true;
+          outcomes = this.#standingIn(standIn, batch.apply);
+        },
+        holdQueries: () => this.#holdQueries(),
+      });
+    return this.#remotely(span, undefined, attempt).then(
+      () => outcomes ?? this.#whenWritable(batch.apply),
+      (error: unknown) => {
+        if (hasApplied) throw error;
+        // The entry fails as if the migration had run in it, so the node can name and skip it.
+        const fail: StandIn = () => {
+          throw error;
+        };
+        return this.#whenWritable(() => this.#standingIn(fail, batch.apply));
+      },
+    );
+  }
+
+  /**
+   * Runs `attempt` until its process has lived to the end.
+   * @returns false if the migration must run on the event loop
+   */
+  async #remotely(
+    span: Span,
+    unwanted: AbortSignal | undefined,
+    attempt: (job: Job) => Promise<void>,
+  ): Promise<boolean> {
+    let hasAnswered = false;
+    for (let count = 1; !this.#isInline(span); count++) {
+      const database = (await this.#file.attached()) ?? this.#file.created();
+      const signal = AbortSignal.any([database.log.closing, ...(unwanted ? [unwanted] : [])]);
+      const noting = (use: (remote: RemoteConnection) => Promise<void>): Promise<void> =>
+        withRemote(signal, (remote) =>
+          use(remote).finally(() => {
+            hasAnswered ||= remote.hasAnswered;
+          }),
+        );
+      const onStep = (step: string): void => {
+        this.step = step;
+      };
+      try {
+        await attempt({ database, span, withRemote: noting, onStep });
+        return true;
+      } catch (error) {
+        const isLast = count === migratorLimits.attemptsMax;
+        const hasEnded = error instanceof ProcessFailure;
+        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#giveUp(error);
+        else if (isLast || signal.reason === error || (!hasEnded && database.log.isAttached()))
+          throw error;
+        else await this.#pauseAfter(error, count);
+      } finally {
+        this.step = undefined;
+      }
+    }
+    return false;
+  }
+
+  #pauseAfter(error: unknown, count: number): Promise<void> {
+    const fields = { partitionId: this.#instance.partitionId, reason: (error as Error).message };
+    this.#instance.observe?.({ level: 'warn', name: 'migration-interrupted', fields });
+    return sleep(systemClock, migratorLimits.pauseMs * 2 ** (count - 1));
+  }
+
+  #giveUp({ message: reason }: ProcessFailure): void {
+    this.#hasStartFailed = true;
+    const fields = { partitionId: this.#instance.partitionId, reason };
+    this.#instance.observe?.({ level: 'warn', name: 'migration-without-process', fields });
+  }
+
+  async #tryInline(database: Opened, to: number): Promise<void> {
+    const { connection, log } = database;
+    while (log.hold !== undefined) await log.hold;
+    // A split or merge is under way.
+    if (connection.raw.isTransaction) throw overtaken();
+    try {
+      tryVersion(database, to);
+    } catch (error) {
+      this.#file.noteFailure(connection);
+      if (connection.failure === undefined) log.dropUncommitted();
+      throw error;
+    }
+  }
+
+  async #whenWritable<Result>(write: () => Result): Promise<Result> {
+    while (this.#file.created().log.hold !== undefined) await this.#file.created().log.hold;
+    return write();
+  }
+
+  #standingIn<Result>(standIn: StandIn, apply: () => Result): Result {
+    this.standIn = standIn;
+    try {
+      return apply();
+    } finally {
+      this.standIn = undefined;
+    }
+  }
+
+  #holdQueries(): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#instance.restoring = promise;
+    return () => {
+      this.#instance.restoring = undefined;
+      resolve();
+    };
+  }
+
+  #kindsOf({ from, to }: Span): MigrationKind[] {
+    return versionsBetween(this.#versions, from, to).map((version) => this.kindOf(version));
+  }
+
+  #isInline(span: Span): boolean {
+    return this.#kindsOf(span).includes('blocking');
+  }
+
+  /** A temporary database belongs to a test. */
+  #wantsProcess(): boolean {
+    const { directory, isRealTime } = this.#instance.home ?? {};
+    return directory !== undefined && isRealTime === true && !this.#hasStartFailed;
+  }
+}
+
+function overtaken(): Error {
+  return new FreeKommanderError('the database has changed during the trial; try again', {
+    code: 'PARTITION_BUSY',
+  });
+}

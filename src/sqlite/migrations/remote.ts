@@ -1,0 +1,237 @@
+// Runs the stages of a migration in a child process, one statement after the other. The process has
+// no logic of its own: it is a connection whose statements do not hold the event loop.
+
+import type { Timer } from '../../ports/clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { CommandEntry } from '../../typed/definition.ts';
+import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
+import { errorOf, type Thrown } from '../processes/prelude.ts';
+import { ProcessFailure, SqlProcess } from '../processes/sql-process.ts';
+import { corruptVirtualTableCode } from '../result-codes.ts';
+import { checkAllowed, lastRowid, shownSql, statementsOf } from '../sql.ts';
+import { temporaryDirectoryOf } from '../temporary-files.ts';
+import { type Check, type CheckedRow, type Stage, statementFailed } from './stages.ts';
+
+export const remoteLimits = {
+  /** Further migrations wait for one of these processes. A replica has at most two that wait. */
+  countMax: 4,
+  /** SQLite sorts in files, so only huge values need more than the cache. */
+  residentBytesMax: 4_294_967_296,
+  cacheKib: 65_536,
+  /** For so long a process waits for the next migration, which is mostly the next partition's. */
+  idleMs: 2_000,
+};
+
+/** What `'now'` and `random()` follow from. */
+export interface Moment {
+  readonly entry: CommandEntry;
+  readonly timeMs: number;
+}
+
+export type Values = readonly (string | number)[];
+
+/** `random` draws the numbers that the `Context` of the entry would give. */
+const program = `
+  const { createHash } = require('node:crypto');
+  let database;
+  const requests = {
+    open({ path, readOnly, timeMs, seed }) {
+      let drawCount = 0;
+      const draw = () => createHash('sha256').update([...seed, drawCount++].join()).digest();
+      const random = () => Number(draw().readBigUInt64BE() >> 11n) / 2 ** 53;
+      database = new DatabaseSync(path, { readOnly });
+      replaceFunctions(database, () => ({ timeMs, random }));
+    },
+    close: () => database.close(),
+    exec: ({ sql }) => database.exec(sql),
+    all: ({ sql }) => database.prepare(sql).all(),
+    run({ sql, runs }) {
+      const statement = database.prepare(sql);
+      statement.setReadBigInts(true);
+      for (const values of runs) statement.run(...values);
+    },
+  };
+  function answer(request) {
+    try {
+      return { rows: requests[request.kind](request) };
+    } catch (error) {
+      return { thrown: thrownOf(error) };
+    }
+  }`;
+
+/** A connection in a process. Its methods throw what SQLite throws, or a `ProcessFailure`. */
+export class RemoteConnection {
+  readonly #process: SqlProcess;
+  readonly #signal: AbortSignal;
+  #hasAnswered = false;
+
+  constructor(process: SqlProcess, signal: AbortSignal) {
+    this.#process = process;
+    this.#signal = signal;
+  }
+
+  /** Whether the process has been seen to work. */
+  get hasAnswered(): boolean {
+    return this.#hasAnswered;
+  }
+
+  /** Foreign keys are off, so that a table can be rebuilt. */
+  async open(path: string, { entry, timeMs }: Moment, readOnly = false): Promise<void> {
+    const seed = [entry.partitionId, entry.index, entry.timestamp, 0];
+    await this.#ask({ kind: 'open', path, readOnly, timeMs, seed });
+    const directory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR ?? '';
+    await this.exec([
+      'PRAGMA busy_timeout = 1000',
+      `PRAGMA temp_store_directory = '${directory.replaceAll("'", "''")}'`,
+      `PRAGMA cache_size = -${remoteLimits.cacheKib}`,
+      'PRAGMA foreign_keys = OFF',
+    ]);
+  }
+
+  /** Rolls back an open transaction. */
+  async close(): Promise<void> {
+    await this.#ask({ kind: 'close' });
+  }
+
+  /** Kills the process. It resolves when the locks of the process are gone. */
+  end(): Promise<void> {
+    return this.#process.end();
+  }
+
+  async exec(statements: readonly string[]): Promise<void> {
+    await this.#ask({ kind: 'exec', sql: statements.join(';') });
+  }
+
+  /** Runs a statement once for each list of values. */
+  async run(sql: string, runs: readonly Values[] = [[]]): Promise<void> {
+    await this.#ask({ kind: 'run', sql, runs });
+  }
+
+  /**
+   * As `runStages`, for steps that are SQL.
+   * @param onStep is told in a few words what runs next
+   */
+  async runStages(stages: readonly Stage[], onStep: (step: string) => void): Promise<void> {
+    const lists = stages.map(({ step }) =>
+      statementsOf(step as string).filter(({ effect }) => effect !== 'none'),
+    );
+    const count = lists.flat().length;
+    let number = 0;
+    for (const [at, stage] of stages.entries()) {
+      for (const statement of lists[at] ?? []) {
+        const { sql, tokens } = statement;
+        checkAllowed(statement, 'migration');
+        stage.changes.note(statement);
+        onStep(`statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`);
+        await this.run(sql).catch(failedIn(sql));
+        if (tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence'))
+          await this.#checkSequences();
+      }
+      for (const check of stage.checks()) {
+        onStep(`checking ${check.subject}`);
+        await this.#check(check);
+      }
+    }
+  }
+
+  async #check({ sql, problemOf }: Omit<Check, 'subject'>): Promise<void> {
+    const problem = problemOf(await this.#ask({ kind: 'all', sql }).catch(failedIn(sql)));
+    if (problem !== undefined) throw new Error(problem);
+  }
+
+  /** After the last rowid, AUTOINCREMENT fails with the error of a full disk. */
+  async #checkSequences(): Promise<void> {
+    const sql = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'";
+    if ((await this.#ask({ kind: 'all', sql })).length === 0) return;
+    await this.#check({
+      sql: `SELECT name FROM sqlite_sequence WHERE CAST(seq AS INTEGER) = ${lastRowid}`,
+      problemOf: ([spent]) =>
+        spent && `the sequence of "${String(spent.name)}" must be below ${lastRowid}`,
+    });
+  }
+
+  async #ask(request: object): Promise<readonly CheckedRow[]> {
+    const { rows = [], thrown } = await this.#process.ask<{ rows?: CheckedRow[]; thrown?: Thrown }>(
+      request,
+      this.#signal,
+    );
+    this.#hasAnswered = true;
+    if (thrown !== undefined) throw errorOf(thrown);
+    return rows;
+  }
+}
+
+function withoutComments(sql: string): string {
+  return sql.replace(/^(?:\s*--.*\n)+\s*/, '');
+}
+
+function failedIn(sql: string): (error: unknown) => never {
+  return (error) => {
+    if (error instanceof ProcessFailure) throw error;
+    const failure = statementFailed(sql, error);
+    // A full-text index that the application has not kept in step is no damage of the file.
+    throw sqliteCodeOf(error) === corruptVirtualTableCode ? new Error(failure.message) : failure;
+  };
+}
+
+/** The processes are shared by all nodes of this thread, as the computer's memory is. */
+const pool = {
+  usedCount: 0,
+  waiting: new Set<() => void>(),
+  idle: undefined as { readonly process: SqlProcess; readonly timer: Timer } | undefined,
+};
+
+/**
+ * Lends `use` a process. Unless `use` has closed the connection and returned, the process is gone
+ * when this ends.
+ *
+ * @param signal ends the process, even within a statement
+ * @throws ProcessFailure, the reason of the signal, and what `use` throws
+ */
+export async function withRemote(
+  signal: AbortSignal,
+  use: (remote: RemoteConnection) => Promise<void>,
+): Promise<void> {
+  while (pool.usedCount >= remoteLimits.countMax) await nextChange(signal);
+  pool.usedCount += 1;
+  let process: SqlProcess | undefined;
+  try {
+    process = takeProcess();
+    await use(new RemoteConnection(process, signal));
+    keepProcess(process);
+  } catch (error) {
+    await process?.end();
+    throw error;
+  } finally {
+    pool.usedCount -= 1;
+    for (const wake of [...pool.waiting]) wake();
+  }
+}
+
+async function nextChange(signal: AbortSignal): Promise<void> {
+  signal.throwIfAborted();
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const wake = (): void => resolve();
+  pool.waiting.add(wake);
+  signal.addEventListener('abort', wake);
+  await promise;
+  pool.waiting.delete(wake);
+  signal.removeEventListener('abort', wake);
+}
+
+function takeProcess(): SqlProcess {
+  const { idle } = pool;
+  pool.idle = undefined;
+  idle?.timer.cancel();
+  if (idle?.process.isAlive) return idle.process;
+  return new SqlProcess(program, remoteLimits.residentBytesMax);
+}
+
+function keepProcess(process: SqlProcess): void {
+  if (pool.idle !== undefined) return void process.end();
+  const timer = systemClock.setTimer(remoteLimits.idleMs, () => {
+    pool.idle = undefined;
+    void process.end();
+  });
+  pool.idle = { process, timer };
+}

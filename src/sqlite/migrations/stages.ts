@@ -1,0 +1,92 @@
+// A migration as a list of stages: for each version its `migrate`, and then the checks of what that
+// has left. The node's own thread runs them here, and a process in `remote.ts`.
+
+import { reasonOf } from '../../typed/commands/thrown.ts';
+import type { Sources } from '../../typed/service/store.ts';
+import type { Database } from '../api.ts';
+import { type Connection, failedStatements } from '../connection.ts';
+import { databaseOf } from '../database.ts';
+import { shownSql } from '../sql.ts';
+import { Changes } from './changes.ts';
+
+export type CheckedRow = Readonly<Record<string, unknown>>;
+
+/** A query of the library about the result of a migration. */
+export interface Check {
+  readonly sql: string;
+  /** What it looks at, for the status of an upgrade. */
+  readonly subject: string;
+  problemOf(rows: readonly CheckedRow[]): string | undefined;
+}
+
+export interface Stage {
+  readonly step: string | ((database: Database) => unknown);
+  /** Whoever runs the step notes its statements here, before asking for the checks. */
+  readonly changes: Changes;
+  checks(): readonly Check[];
+}
+
+export const temporaryCheck: Check = {
+  sql: 'SELECT name FROM temp.sqlite_schema',
+  subject: 'the schema',
+  problemOf: ([row]) =>
+    row && `"${String(row.name)}" is temporary, and would be gone after a restart`,
+};
+
+/** SQLite finds a foreign key whose parent lacks a unique index when it compiles the check. */
+export const parentIndexCheck: Check = {
+  sql: 'EXPLAIN PRAGMA main.foreign_key_check',
+  subject: 'the schema',
+  problemOf: () => undefined,
+};
+
+/** It reads every row of the table, or without one of all tables. */
+export function foreignKeyCheck(table?: string): Check {
+  const argument = table === undefined ? '' : `('${table.replaceAll("'", "''")}')`;
+  return {
+    sql: `SELECT "table", CAST(rowid AS TEXT) AS id FROM pragma_foreign_key_check${argument} LIMIT 1`,
+    subject: `the foreign keys${table === undefined ? '' : ` of "${table}"`}`,
+    problemOf([orphan]) {
+      const row = typeof orphan?.id === 'string' ? `: rowid ${orphan.id}` : '';
+      return orphan && `a row of "${String(orphan.table)}" violates a foreign key${row}`;
+    },
+  };
+}
+
+/** The stage that gives an empty database its first tables. */
+export function firstStage(schema: string): Stage {
+  const checks = [temporaryCheck, foreignKeyCheck()];
+  return { step: schema, changes: new Changes([]), checks: () => checks };
+}
+
+/** Runs stages on the event loop. @throws the error of a step, or the problem of a check */
+export function runStages(
+  connection: Connection,
+  stages: readonly Stage[],
+  sources: Sources,
+): void {
+  const database = databaseOf(() => connection);
+  try {
+    for (const stage of stages) {
+      const { step, changes } = stage;
+      // A statement that is kept from an earlier run would not be noted.
+      connection.forgetStatements();
+      connection.within({ role: 'migration', sources, changes }, () =>
+        typeof step === 'string' ? database.exec(step) : step(database),
+      );
+      for (const check of stage.checks()) {
+        const read = (): CheckedRow[] => connection.raw.prepare(check.sql).all();
+        const problem = check.problemOf(connection.attempt(check.sql, read));
+        if (problem !== undefined) throw new Error(problem);
+      }
+    }
+  } catch (cause) {
+    const sql = failedStatements.get(cause as object);
+    throw sql === undefined ? cause : statementFailed(sql, cause);
+  }
+}
+
+/** Adds its statement to an error of SQLite. */
+export function statementFailed(sql: string, cause: unknown): Error {
+  return new Error(`${reasonOf(cause)}: ${shownSql(sql).trim()}`, { cause });
+}

@@ -1,0 +1,154 @@
+// Applies a switch whose migration runs in a process. The tables, the timers and the summary must
+// change in one transaction, and that is the process's. So the entry is applied twice: first as a
+// rehearsal without the SQL, which shows what else the process must write, and again after the
+// commit, which brings what is in memory up to date.
+
+import { assert, must } from '../../base/assert.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import type { Sources, Timer, TimerTable } from '../../typed/service/store.ts';
+import { migrateTimers } from '../../typed/service/timer-migration.ts';
+import { noteSums, unwatch, watch } from '../digest.ts';
+import { begin, type OpenDatabase, tablesOf } from '../open-database.ts';
+import { ownStatements, type Summary, timerRow } from '../own-tables.ts';
+import { stagesOf } from '../schema.ts';
+import { inPlace, type Job } from './in-place.ts';
+import type { RemoteConnection, Values } from './remote.ts';
+
+/** The rows of one message to the process. */
+const rowsPerRequest = 1_024;
+
+/** What a store does in `switchTo` in the place of the migration. */
+export type StandIn = (sources: Sources) => void;
+
+/** The entry of a switch, and the ways to apply it. */
+export interface SwitchEntry {
+  readonly entry: CommittedEntry;
+  /** Applies it within the open transaction. */
+  rehearse(standIn: StandIn): void;
+  /** Applies and commits it. */
+  apply(standIn: StandIn): void;
+  /** Makes queries wait. @returns the function that lets them go on */
+  holdQueries(): () => void;
+}
+
+interface Rehearsal {
+  readonly summary: Summary;
+  readonly timeMs: number;
+  /** The timers that change, by key and id. One without `timer` is deleted. */
+  readonly timers: ReadonlyMap<string, { readonly place: Values; readonly timer?: Timer }>;
+}
+
+/**
+ * Entries wait meanwhile. Queries see the old version until the commit.
+ * @throws what the migration throws, a `ProcessFailure`, or the reason of the signal
+ */
+export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
+  const { database, span, onStep } = job;
+  const { connection, own, versions, log } = database;
+  return log.lending(async (dropUncommitted) => {
+    const rehearsal = rehearsed(job, given);
+    const moment = { entry: given.entry, timeMs: rehearsal.timeMs };
+    // The triggers of a table that another connection has dropped could not be removed any more.
+    unwatch(connection, own.summary);
+    let isWatched = false;
+    const adopt: StandIn = () => {
+      own.reload();
+      own.summary.sums = rehearsal.summary.sums;
+      connection.forgetStatements();
+      watch(connection, tablesOf(versions, own.summary), own.summary);
+      isWatched = true;
+    };
+    try {
+      await inPlace(job, { moment, dropUncommitted }, async (remote) => {
+        // A process of the node's last run may have outlived it for a moment.
+        assert(own.storedIndex() < given.entry.index, 'a migration runs once');
+        await remote.runStages(stagesOf(versions, span), onStep);
+        onStep('committing');
+        await writeOwnTables(remote, rehearsal);
+        // The code of one version must never see the tables of another.
+        const letQueriesGo = given.holdQueries();
+        try {
+          await commit(database, remote, given.entry);
+          given.apply(adopt);
+        } finally {
+          letQueriesGo();
+        }
+      });
+    } finally {
+      if (!isWatched && connection.failure === undefined)
+        watch(connection, tablesOf(versions, own.summary), own.summary);
+    }
+  });
+}
+
+function rehearsed({ database, span }: Job, given: SwitchEntry): Rehearsal {
+  const { connection, own, versions } = database;
+  const timers = new Map<string, { readonly place: Values; readonly timer?: Timer }>();
+  const noting: TimerTable = {
+    ...own.timers,
+    set(timer) {
+      const place = [timer.key, timer.id];
+      timers.set(JSON.stringify(place), { place, timer });
+      own.timers.set(timer);
+    },
+    delete(...place) {
+      timers.set(JSON.stringify(place), { place });
+      own.timers.delete(...place);
+    },
+  };
+  let timeMs: number | undefined;
+  begin(database);
+  try {
+    given.rehearse((sources) => {
+      timeMs = sources.timeMs;
+      own.summary.header.version = span.to;
+      migrateTimers(versions, noting, span);
+    });
+    noteSums(connection, own.summary);
+    const summary = structuredClone(own.summary);
+    const known = new Map(summary.sums);
+    summary.sums = tablesOf(versions, summary).map(({ name }) => [name, known.get(name) ?? 0]);
+    summary.index = given.entry.index;
+    return { summary, timers, timeMs: must(timeMs, 'the entry is a switch') };
+  } catch (error) {
+    // The entry will add its own words once more.
+    throw isKommanderError(error, 'APPLY_FAILED') ? (error.cause ?? error) : error;
+  } finally {
+    if (connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
+    own.reload();
+  }
+}
+
+async function writeOwnTables(
+  remote: RemoteConnection,
+  { summary, timers }: Rehearsal,
+): Promise<void> {
+  const changes = [...timers.values()];
+  for (let from = 0; from < changes.length; from += rowsPerRequest) {
+    const part = changes.slice(from, from + rowsPerRequest);
+    const deleted = part.flatMap(({ place, timer }) => (timer === undefined ? [place] : []));
+    const set = part.flatMap(({ timer }) => (timer === undefined ? [] : [timerRow(timer)]));
+    await remote.run(ownStatements.deleteTimer, deleted);
+    await remote.run(ownStatements.setTimer, set);
+  }
+  await remote.run(ownStatements.saveSummary, [[JSON.stringify(summary)]]);
+}
+
+/** A process that is killed may have committed without saying so. The file tells. */
+async function commit(
+  { own, log }: OpenDatabase,
+  remote: RemoteConnection,
+  { index }: CommittedEntry,
+): Promise<void> {
+  log.checkAttached();
+  const noteNoCommit = log.expectCommit();
+  try {
+    await remote.exec(['COMMIT']);
+  } catch (error) {
+    await remote.end();
+    if (own.storedIndex() >= index) return;
+    noteNoCommit();
+    throw error;
+  }
+}

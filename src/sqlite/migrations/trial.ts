@@ -1,0 +1,66 @@
+// Tries a migration in a process. That happens on a copy of the database, while entries go on. Only
+// without room for a copy it happens on the database itself, while entries wait.
+
+import { removeFile } from '../files.ts';
+import { isFull } from '../health.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import { ownStatements } from '../own-tables.ts';
+import { stagesOf } from '../schema.ts';
+import { inPlace, type Job } from './in-place.ts';
+import type { Moment } from './remote.ts';
+
+/** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
+export async function tryRemotely(job: Job): Promise<void> {
+  const { database } = job;
+  const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
+  const moment = { entry, timeMs: database.own.summary.header.timeMs };
+  if (database.log.hasRoomForCopies() && (await tryOnCopy(job, moment))) return;
+  await database.log.lending((dropUncommitted) =>
+    inPlace(job, { moment, dropUncommitted }, (remote) =>
+      remote.runStages(trialStages(database, job), job.onStep),
+    ),
+  );
+}
+
+/** @returns false if the disk had no room */
+async function tryOnCopy(job: Job, moment: Moment): Promise<boolean> {
+  const { database, withRemote, onStep } = job;
+  const { files, log } = database;
+  let hasRoom = true;
+  const work = async (): Promise<void> => {
+    await removeFile(files, files.triedPath);
+    await withRemote(async (remote) => {
+      try {
+        onStep('copying the database');
+        await log.reading(async () => {
+          await remote.open(files.path, moment, true);
+          await remote.exec(['PRAGMA synchronous = OFF']);
+          await remote.run('VACUUM INTO ?', [[files.triedPath]]);
+          await remote.close();
+        });
+        await remote.open(files.triedPath, moment);
+        await remote.exec([
+          'PRAGMA journal_mode = OFF',
+          'PRAGMA synchronous = OFF',
+          'BEGIN',
+          ownStatements.resetCounters,
+        ]);
+        await remote.runStages(trialStages(database, job), onStep);
+        await remote.close();
+      } catch (error) {
+        hasRoom = !isFull(error, files);
+        throw error;
+      }
+    });
+  };
+  try {
+    await log.beside(() => work().finally(() => removeFile(files, files.triedPath)));
+  } catch (error) {
+    if (hasRoom) throw error;
+  }
+  return hasRoom;
+}
+
+function trialStages({ versions }: OpenDatabase, { span }: Job): ReturnType<typeof stagesOf> {
+  return stagesOf(versions, { ...span, isTrial: true });
+}
