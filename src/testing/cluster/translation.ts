@@ -43,7 +43,7 @@ export async function translated(
   if (call === undefined) return entry;
   if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
   const { number, commands } = to.newest;
-  const { name } = call;
+  const { name, caller } = call;
   let { key } = call;
   let input = inputAt(call, from.newest.number);
   try {
@@ -56,7 +56,7 @@ export async function translated(
       key = keyOf(operation, input);
     }
     const versions = { firstVersion: number, lastVersion: number };
-    return { ...entry, data: encodeCall({ name, key, ...versions, inputs: [input] }) };
+    return { ...entry, data: encodeCall({ name, key, ...versions, inputs: [input], caller }) };
   } catch (error) {
     return { outcome: { error: `the call is not valid: ${messageOf(error)}` }, firings: new Map() };
   }
