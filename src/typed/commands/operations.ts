@@ -117,10 +117,17 @@ export interface CommandContext<Events = unknown> {
     command: Target,
     ...rest: Sending<Target extends Address ? unknown : GivenOf<Target>>
   ): void;
+  /** Sets a timer for a command that is given by its name, which the compiler does not check. */
+  setTimer(
+    this: void,
+    id: string,
+    when: { readonly afterMs: number } | { readonly atMs: number },
+    command: string,
+    input?: unknown,
+  ): void;
   /**
    * Runs a command of this service, such as `wallet.commands.expire`, once with this input and the
-   * present key, when its time has come. It replaces the timer that has the same key and id. The
-   * compiler does not check a command that is given by its name.
+   * present key, when its time has come. It replaces the timer that has the same key and id.
    */
   setTimer<Target extends CommandFor<never> | string>(
     this: void,
