@@ -90,6 +90,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   discovery: ['base', 'ports'],
   typed: ['base', 'raft/types', 'ports', 'time'],
   sqlite: ['base', 'raft/types', 'ports', 'time', 'typed', 'wal/directory/node-sqlite'],
+  frozen: ['base', 'ports', 'typed', 'sqlite/api'],
   backup: ['base', 'raft/types', 'cluster', 'ports', 'time'],
   node: ['base', 'raft', 'cluster', 'ports', 'time', 'typed', 'backup'],
   worker: ['base', 'typed', 'raft/types', 'cluster', 'ports', 'time', 'node'],
@@ -155,7 +156,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index'],
   // As the server, whose options it reads.
-  cli: [...forPrograms, 'server'],
+  cli: [...forPrograms, 'server', 'frozen/freezing/'],
   // `main.ts` stays where releases have had it.
   server: [...forPrograms, 'cli/command-line'],
   testing: [

@@ -13,6 +13,7 @@ import { addRebuildCommand, addVerifyCommand } from './commands/comparison.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addKeepCommand, addLeaseCommands } from './commands/expiry.ts';
 import { addExplainCommand } from './commands/explain.ts';
+import { addFreezeCommand } from './commands/freeze.ts';
 import { addKeyCommands } from './commands/keys.ts';
 import { addElectionCommands, addLockCommand, addSequenceCommands } from './commands/locks.ts';
 import { addMembersCommands } from './commands/members.ts';
@@ -42,6 +43,7 @@ export function buildProgram(entryFile: string): Command {
 
   program.commandsGroup('Run:');
   addServeCommand(program, entryFile);
+  addFreezeCommand(program);
   addDemoCommand(program, entryFile);
 
   program.commandsGroup('Read and write keys:');

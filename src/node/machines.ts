@@ -67,7 +67,8 @@ export function applicationMachine(
   { partitionId, factory }: Order,
   onBug: (bug: ApplyBug) => void,
 ): StateMachine | undefined {
-  const machine = factory?.(partitionId);
+  const frozen = settings.frozenMachines.get(factory);
+  const machine = frozen === undefined ? factory?.(partitionId) : frozen.create(partitionId);
   const option = factory === settings.stateMachine ? 'stateMachine' : 'machines';
   const isDue = machine !== undefined || nameOfMachine(settings, factory) !== undefined;
   if (isDue && typeof machine?.apply !== 'function') {
@@ -95,7 +96,10 @@ export function applicationMachine(
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) {
     Object.assign(typed, { observe: settings.logger, clock: settings.clock, onBug, checkHeap });
-    typed.machines = [...settings.machines, ['', settings.stateMachine]];
+    const given = [...settings.machines, ['', settings.stateMachine] as const];
+    // Messages are parsed with the schemas of the code that will run them.
+    typed.machines = given.map(([name, each]) => [name, settings.frozenMachines.get(each) ?? each]);
+    typed.unfrozenEdit = frozen?.unfrozenEdit;
     typed.watch = new MachineWatch(settings);
     if (!settings.compareReplicas) typed.hasher = undefined;
   }

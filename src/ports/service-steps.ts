@@ -16,6 +16,8 @@ export interface Agenda {
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
+  /** Only with frozen versions: the ids of the latest ones, beginning with `newestVersion`. */
+  readonly codeIds?: readonly string[];
   /** Whether the partition leaves its version only while a caller waits for that. */
   readonly isOnDemand?: boolean;
   /**
@@ -68,6 +70,9 @@ export type ServiceStep =
 
 /** The step `journal` is `begin`, and also upgrades the journal. Generation 6 stops at it. */
 export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
+
+/** The most `codeIds` that an agenda has. */
+export const codeIdsMax = 16;
 
 /** All timers that one entry fires. */
 export const timersSkippedMax = 256;

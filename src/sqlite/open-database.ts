@@ -5,6 +5,7 @@ import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
+import { checkCode } from '../typed/service/code-ids.ts';
 import { Context } from '../typed/service/context.ts';
 import { type Merge, mergedHeader, splitHeader } from '../typed/service/header.ts';
 import type { Sources } from '../typed/service/store.ts';
@@ -74,6 +75,7 @@ export function openDatabase(setting: Setting): OpenDatabase {
  */
 export function prepare(database: OpenDatabase): void {
   const { connection, versions, own } = database;
+  checkCode(versions, own.summary.header);
   checkStored(connection, versions, own.summary.header.version);
   watch(connection, tablesOf(versions, own.summary), own.summary);
 }

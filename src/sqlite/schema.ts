@@ -5,6 +5,7 @@ import { FreeKommanderError, invalidOption } from '../base/errors.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import { type Sources, type Storage, storageOf } from '../typed/service/store.ts';
 import {
+  beginAnew,
   type Version,
   type Versions,
   versionAt,
@@ -197,7 +198,7 @@ export function checkStored(connection: Connection, versions: Versions, number: 
     number && differenceFrom(definitionsIn(connection), versionAt(versions, number));
   if (typeof difference !== 'string') return;
   throw new FreeKommanderError(
-    `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node`,
+    `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node. ${beginAnew}`,
     { code: 'APPLY_FAILED' },
   );
 }

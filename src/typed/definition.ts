@@ -156,4 +156,6 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly publicEvents?: readonly string[];
   readonly authorize?: (call: PublicCall) => unknown;
   readonly journal?: JournalBounds;
+  /** Present in a frozen version. `id` tells it from other code with the same number. */
+  readonly _code?: { readonly id?: string | undefined };
 }

@@ -7,6 +7,7 @@ import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from './commands/recent-outcomes.ts';
 import type { CommandEntry } from './definition.ts';
+import type { MachineFinding } from './health.ts';
 import type { Call } from './service/formats.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
@@ -37,6 +38,8 @@ export interface Instance<State> {
   longChain?: { readonly command: string; readonly hops: number; readonly timeMs: number };
   /** The node's clock, for time limits. No command may depend on it. */
   clock?: Clock;
+  /** Set by a node that runs frozen code, if the source has changed since. */
+  unfrozenEdit?: MachineFinding | undefined;
   /** The node's logger. */
   observe?: Observer;
   /** Throws MEMORY_FULL if a copy for a caller cannot allocate `imminentBytes` at once. */

@@ -16,6 +16,7 @@ import { answerOf, answerTo } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { forgetChanges } from './service/changes.ts';
+import { checkCode, latestCodeIds, noteCode } from './service/code-ids.ts';
 import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
@@ -34,6 +35,7 @@ import type {
 import { type ServiceStore, storageOf } from './service/store.ts';
 import { checkTimers } from './service/timer-migration.ts';
 import { type Version, type Versions, versionsOf } from './service/versions.ts';
+import { noteLackedFields } from './service/warnings.ts';
 import { dataCodec } from './table/data-codec.ts';
 import { canSplit, checkDefinition } from './validation.ts';
 
@@ -102,6 +104,9 @@ export function defineMachine<
     | MachineDefinition<State, Command, Result, Queries, Earlier>,
 ): Machine<State, Command, Result, Queries>;
 export function defineMachine(definition: object): object {
+  // The spread of frozen versions brings the function that completes the definition.
+  const { _define, ...written } = Object(definition) as { readonly _define?: unknown };
+  if (typeof _define === 'function') return _define(written) as object;
   checkDefinition(definition);
   const { queries, events } = definition;
   const commands = definition.commands && placedCommands(definition);
@@ -185,6 +190,7 @@ function stateMachineOf(
     return store.applying(entries, (entry) => {
       hasher?.begin();
       const outcome = applyEntry(replica, entry);
+      if (newest.definition._code !== undefined) noteCode(versions, store.header);
       hasher?.end(entry.index, outcome);
       instance.watch?.leave();
       instance.isUpgraded ||= isUpgraded(store.header.marks);
@@ -205,6 +211,8 @@ function stateMachineOf(
       forgetChanges(instance);
       instance.restoring = (async () => {
         await store.methods.restore(data);
+        checkCode(versions, store.header);
+        noteLackedFields(replica);
         instance.restoring = undefined;
       })();
       return instance.restoring;
@@ -245,6 +253,7 @@ function agendaOf(replica: Replica): Agenda {
     ...(splitObstacle !== undefined && { splitObstacle }),
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
+    ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),
     isOnDemand: isOnDemand(versions, header.version),
     isBuiltIn: versions.newest.definition.builtIn === true,
     ...(versions.newest.definition.health && { hasHealth: true }),

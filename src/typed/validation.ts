@@ -60,6 +60,7 @@ const definitionTable: OptionTable<AnyDefinition> = {
   stateCodec: aCodec,
   compare: aFlag,
   resultCodec: aCodec,
+  _code: { expected: 'an object', accepts: isObject },
 };
 
 /** @throws INVALID_OPTION */

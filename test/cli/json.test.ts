@@ -65,6 +65,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'rebuild 1 --node z --from a --confirm z': 'UNKNOWN_NODE',
   explain: { findings: [] },
   'upgrade status': { nodes: [] },
+  'freeze @/none.ts': 'INVALID_ARGUMENT',
   profiles: { profiles: [] },
   'lock l --holder': { token: 0, owner: null },
   'election campaign e value true --lease 1ms': 'INVALID_OPTION',

@@ -9,6 +9,7 @@ import { readDemoOptions } from '../../src/cli/demo/options.ts';
 import { parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
+import { parseRecord } from '../../src/frozen/freezing/folder.ts';
 import { parseBatch } from '../../src/http/batch.ts';
 import { parseIdempotency } from '../../src/http/idempotency.ts';
 import { parseConsistency, parseForward } from '../../src/http/parameters.ts';
@@ -406,6 +407,19 @@ export const serverDecoders: readonly Decoder[] = [
     samples: [textSample('{"p":{"url":["a:7101","https://b/"],"ca":"~/ca"},"q":{"url":"c,d"}}')],
     decode: (bytes) => parseProfiles(textOf(bytes), '/profiles.json'),
     throws: ['INVALID_OPTION'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'frozen-versions',
+    covers: ['frozen/freezing/folder.ts#parseRecord'],
+    form: 'text',
+    samples: [
+      textSample(
+        '{"format":1,"module":"../a.ts","sources":{"../a.ts":"0"},"migrationsFolder":"../sql","migrations":[{"name":"1.sql","sql":""}],"versions":[{"number":2,"id":"1","migrationCount":1,"esbuild":"0.28.2","hashes":{"file":"2","code":"3","commands":"4","inputs":"5"}}]}',
+      ),
+    ],
+    decode: (bytes) => parseRecord(textOf(bytes), 'versions.json'),
+    throws: ['INVALID_ARGUMENT'],
     bytesPerByte: 200,
   }),
   decoderOf({

@@ -15,7 +15,7 @@ import { snapshotTopic } from './ranges/screening.ts';
 import { promiseTopic } from './reads/promises.ts';
 import { leaseIndexTopic } from './reads/reads.ts';
 import { demandTopic } from './service-steps/demands.ts';
-import { versionsTopic } from './service-steps/survey.ts';
+import { codeIdsTopic, versionsTopic } from './service-steps/survey.ts';
 import { trialTopic } from './service-steps/trials.ts';
 import { skipsTopic } from './skips/decisions.ts';
 import type { Replicas } from './state/context.ts';
@@ -40,6 +40,7 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   shortageTopic,
   progressTopic,
   versionsTopic,
+  codeIdsTopic,
   demandTopic,
   trialTopic,
   skipsTopic,

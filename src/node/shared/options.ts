@@ -29,6 +29,7 @@ import type { StoreHome } from '../../typed/instance.ts';
 import { guardedClock } from './adapters.ts';
 import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
+import { type FrozenMachine, frozenMachines } from './frozen-machines.ts';
 import {
   areMachines,
   areVersions,
@@ -73,6 +74,8 @@ export interface NodeSettings
   readonly holdVersions: ReadonlyMap<string, number>;
   /** Where to find a cluster besides discovery. Set only with `join` or `bootstrapExpect`. */
   readonly join: readonly Endpoint[] | undefined;
+  /** The code that runs in the place of those values of `machines` that have frozen versions. */
+  readonly frozenMachines: ReadonlyMap<unknown, FrozenMachine>;
   readonly hasDiscovery: boolean;
   /** Whether the cluster must have `partitions` partitions. If not, the node takes its number. */
   readonly requiresPartitions: boolean;
@@ -229,12 +232,14 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     Object.entries(checked.machines ?? {}).sort(([a], [b]) => (a < b ? -1 : 1)),
   );
   const clock = guardedClock(checked.clock, logger);
+  const isRealTime = checked.clock.keepAlive !== undefined;
   return {
     ...checked,
     members,
     join,
     hasDiscovery: discovery !== undefined,
     machines,
+    frozenMachines: frozenMachines({ ...checked, machines, logger, isRealTime }),
     holdVersions: heldVersions({ ...checked, machines }, checked.holdVersions),
     labels: labelsBesideHost(checked.labels, checked.host),
     clock,
@@ -243,7 +248,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
       directory: checked.stateDirectory && resolve(checked.stateDirectory),
       isLogDurable: wal.durable,
       clock,
-      isRealTime: checked.clock.keepAlive !== undefined,
+      isRealTime,
       logIds: [],
       stores: new Set(),
     },

@@ -31,7 +31,7 @@ import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
 import { importMachines, ofKeyStore, workFor } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
-import { fitDirectory } from './watching.ts';
+import { asEdited, fitDirectory } from './watching.ts';
 
 /** Milliseconds after which an orderly shutdown is abandoned. */
 const closeMsMax = 20_000;
@@ -134,7 +134,8 @@ async function servicesOf(
   { machines: file = '', watch, wal, data }: ServeOptions,
   observer: Observer,
 ): Promise<{ readonly machines: Record<string, MachineFactory>; readonly onOpen?: () => void }> {
-  const machines = await importMachines(file);
+  const imported = await importMachines(file);
+  const machines = watch ? asEdited(imported) : imported;
   if (!watch || wal === 'memory' || data === undefined) return { machines };
   const say = (advice: string): void =>
     observer({ level: 'warn', name: 'state-put-aside', fields: { advice } });

@@ -16,6 +16,7 @@ export interface DefinedMachine extends MachineFactory {
   readonly definition: {
     readonly version?: number;
     readonly previous?: DefinedMachine;
+    readonly _code?: { readonly id?: string };
     readonly initial: (() => object) & { readonly _shape?: string };
   };
 }

@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { MachineFactory } from '../../index.ts';
+import { defineMachine, type MachineFactory } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { isDefined } from './services.ts';
 import { waitForStop } from './signals.ts';
@@ -18,7 +18,7 @@ const watchedVariable = '_KOMMANDER_WATCHED';
 const shapesFile = 'watched.txt';
 
 const notice =
-  'An edit takes effect at once, without a new version. Production needs one for every change of a command: replicas and restarts run the stored commands again, and must get the same results.';
+  'An edit takes effect at once, without a new version. Production needs one for every change of a command, which `kommander freeze` makes: replicas and restarts run the stored commands again, and must get the same results.';
 
 export function isWatched(environment: NodeJS.ProcessEnv): boolean {
   return environment[watchedVariable] !== undefined;
@@ -39,6 +39,17 @@ export async function runWatched(entryFile: string, say: (line: string) => void)
   return code ?? 0;
 }
 
+/** The services as their sources are now. Otherwise a node would run their frozen code. */
+export function asEdited(
+  machines: Readonly<Record<string, MachineFactory>>,
+): Record<string, MachineFactory> {
+  const edited = Object.entries(machines).map(([name, machine]) => {
+    const isFrozen = isDefined(machine) && machine.definition._code !== undefined;
+    return [name, isFrozen ? defineMachine(machine.definition as never) : machine] as const;
+  });
+  return Object.fromEntries(edited);
+}
+
 /**
  * Moves a directory aside if the services no longer fit the states in it.
  *
@@ -52,8 +63,9 @@ export function fitDirectory(
   const file = join(data, shapesFile);
   const present = Object.entries(machines).flatMap(([name, machine]) => {
     if (!isDefined(machine)) return [];
-    const { version = 1, initial } = machine.definition;
-    const shape = initial._shape ?? fieldsOf(initial());
+    const { version = 1, initial, _code } = machine.definition;
+    // Another branch may have frozen other code under the same number.
+    const shape = (initial._shape ?? fieldsOf(initial())) + (_code?.id ?? '');
     return { name, version, digest: hash('sha256', shape) };
   });
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];

@@ -23,6 +23,7 @@ import { pageOf } from './pages.ts';
 import { valueAt, valueCall } from './state-values.ts';
 import { type SqlRequest, sqlCall } from './tables.ts';
 import { type Version, versionAt } from './versions.ts';
+import { withWarnings } from './warnings.ts';
 
 type OwnQuery = (replica: Replica, input: unknown, run: (call: Call) => Answer) => unknown;
 
@@ -81,7 +82,7 @@ function troublesOf(replica: Replica, given: unknown): Troubles {
     timerCount: store.timers.count(),
     dueMs: first && (stampMsFor(store.header, first.dueMs) || first.dueMs),
     stateBytes: store.fileBytes,
-    health: withMessages(health, replica, { version, nowMs }),
+    health: withMessages(withWarnings(health, replica), replica, { version, nowMs }),
   };
 }
 

@@ -59,6 +59,8 @@ export interface Replica {
    */
   isUpgradeAsked?: true;
   hasher?: OutcomeHasher | undefined;
+  /** Set by `warnings.ts`. */
+  lacked?: { readonly version: number; readonly fields: readonly string[] } | undefined;
 }
 
 /** The timers that one entry fires. Other writes get their turn before the next such entry. */

@@ -21,6 +21,8 @@ export interface Header extends LogTime {
   readonly marks: Marks;
   /** Absent until the partition has sent or received a message. */
   messages?: MessageMarks;
+  /** The frozen version that has applied the last entry. A merge forgets it until the next. */
+  code?: { readonly version: number; readonly id: string };
 }
 
 export function firstHeader(version = 0): Header {

@@ -24,6 +24,10 @@ export interface Versions {
   readonly newest: Version;
 }
 
+/** Ends the advice for a state that does not fit its code. */
+export const beginAnew =
+  'While you develop, you can begin anew instead: stop the node, and delete its data directory';
+
 export function versionsOf(definition: AnyDefinition): Versions {
   const { version: number = 1, previous, commands, queries } = definition;
   const isPlain = number === 1 && commands === undefined;
@@ -52,10 +56,18 @@ export function versionAt({ all, oldest, newest }: Versions, number: number): Ve
     number > newest.number
       ? `this node's code ends at version ${newest.number}; deploy the newer code`
       : `this node's code begins at version ${oldest.number}; put the earlier definition back as \`previous\``;
+  const further =
+    newest.definition._code === undefined ? '' : `. ${frozenAdvice(number > newest.number)}`;
   throw new FreeKommanderError(
-    `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost`,
+    `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost${further}`,
     { code: 'APPLY_FAILED', details: { version: number } },
   );
+}
+
+function frozenAdvice(isLater: boolean): string {
+  return isLater
+    ? 'To undo a deployment, keep its folder of versions, put the earlier source back, and freeze that as a new version'
+    : 'Your version control has the frozen versions that were removed';
 }
 
 /** The versions whose migrations lead from one version to a later one. @throws as `versionAt` */
@@ -77,7 +89,7 @@ export function otherKind(kind: 'with' | 'without'): Error {
  */
 export function editedVersion({ number }: Version, command: string): Error {
   return new FreeKommanderError(
-    `the log has the command ${JSON.stringify(command.slice(0, 64))} of version ${number}, which this node's definition of that version lacks; restart the node with a definition that has it, and add, rename or remove commands only in a new version. Nothing is lost`,
+    `the log has the command ${JSON.stringify(command.slice(0, 64))} of version ${number}, which this node's definition of that version lacks; restart the node with a definition that has it, and add, rename or remove commands only in a new version. Nothing is lost. ${beginAnew}`,
     { code: 'APPLY_FAILED' },
   );
 }

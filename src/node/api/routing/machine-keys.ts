@@ -13,6 +13,7 @@ import {
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import type { WriteArguments } from '../../replica/index.ts';
 import { checkedKey } from '../../replica/index.ts';
@@ -27,6 +28,8 @@ export interface MachineRange extends HashRange {
 
 /** All hashes are as `hashOfKey` gives them. */
 export interface MachineKeys {
+  /** Present if the node runs frozen code in the place of the machine's own definition. */
+  readonly frozen?: AnyDefinition | undefined;
   /** Undefined if the machine's partitions exist. */
   whenPlaced(options?: WaitOptions): Promise<void> | undefined;
   /** Makes a call as soon as the partitions exist, with what is then left of its timeout. */
@@ -95,6 +98,7 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
   };
   let listed: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
   const keys: MachineKeys = {
+    frozen: settings.frozenMachines.get(machine)?.definition,
     isPlaced: () => spaceNow() !== undefined,
     whenPlaced: (options) =>
       name === undefined || keys.isPlaced() ? undefined : source.awaitPlaced(name, options),

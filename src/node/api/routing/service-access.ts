@@ -61,7 +61,7 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
   if (definition?.commands === undefined)
     throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
   const keys = owner.keysOf(machine as object);
-  const versions = versionsOf(definition);
+  const versions = versionsOf(keys.frozen ?? definition);
   const access = {
     owner,
     machine: machine as object,

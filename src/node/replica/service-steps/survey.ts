@@ -5,6 +5,7 @@ import { flag, list, optional, record, text, whole } from '../../../base/codec.t
 import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
+import { codeIdsMax } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -15,7 +16,7 @@ import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import type { MachineSurvey } from './first-switch.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from './own-version.ts';
-import type { Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
+import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
 import { validTrial } from './trials.ts';
 
 /** The partitions that one call asks about. */
@@ -61,6 +62,21 @@ export const versionsTopic: Topic<Question, readonly Facts[], Replicas> = {
     return asked.flatMap((partition) => factsOf(replicas, partition) ?? []);
   },
 };
+
+/** A call of its own, because earlier releases have neither it nor frozen versions. */
+export const codeIdsTopic: Topic<readonly PartitionId[], readonly (readonly string[])[], Replicas> =
+  {
+    name: 'code-ids',
+    room: 'upkeep',
+    isReadOnly: true,
+    request: list(whole, askedMax),
+    response: list(list(text, codeIdsMax), askedMax),
+    answer: (replicas, partitionIds) => partitionIds.map((id) => codeIdsOf(replicas, id)),
+  };
+
+function codeIdsOf({ partitions }: Replicas, id: PartitionId): readonly string[] {
+  return partitions.get(id)?.versioning?.facts.codeIds ?? [];
+}
 
 /** The caller asks again and again, but each of its surveys may wait for a silent member. */
 function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
@@ -171,6 +187,12 @@ function shared<Found>(
   return begun;
 }
 
+/** Whether a member with this newest version has one of this node's frozen ones, by number. */
+function hasFrozen({ partitions }: Replicas, id: PartitionId, theirNewest: number): boolean {
+  const { codeIds = [], newestVersion = 0 } = partitions.get(id)?.versioning?.facts ?? {};
+  return codeIds.length > 0 && theirNewest > newestVersion - codeIds.length;
+}
+
 /** Resolves with undefined if the member does not answer. */
 async function askMember(
   replicas: Replicas,
@@ -178,7 +200,7 @@ async function askMember(
   { partitionIds, isAwaited, deadlineMs, signal }: WaitLimits & Question,
 ): Promise<Member['facts']> {
   if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
-  const facts = new Map<PartitionId, Facts>();
+  const facts = new Map<PartitionId, CodeFacts>();
   try {
     for (let from = 0; from < partitionIds.length; from += askedMax) {
       const request = { partitionIds: partitionIds.slice(from, from + askedMax), isAwaited };
@@ -189,7 +211,14 @@ async function askMember(
         request,
         limits,
       });
-      for (const each of answer) facts.set(each.partitionId, each);
+      const frozenIds = answer.flatMap(({ partitionId, newestVersion }) =>
+        hasFrozen(replicas, partitionId, newestVersion) ? partitionId : [],
+      );
+      const question = { topic: codeIdsTopic, request: frozenIds, limits };
+      const ids = frozenIds.length > 0 ? await callPeer(replicas.peers, nodeId, question) : [];
+      const idsBy = new Map(frozenIds.map((id, at) => [id, ids[at]]));
+      for (const each of answer)
+        facts.set(each.partitionId, { ...each, codeIds: idsBy.get(each.partitionId) });
     }
   } catch (error) {
     if (isKommanderError(error) && error.code !== 'ABORTED') return undefined;

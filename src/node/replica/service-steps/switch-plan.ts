@@ -19,6 +19,11 @@ export interface Facts {
   readonly replica: ReplicaFacts | undefined;
 }
 
+/** The facts, and the ids of the node's latest frozen versions, beginning with the newest. */
+export interface CodeFacts extends Facts {
+  readonly codeIds?: readonly string[] | undefined;
+}
+
 export interface ReplicaFacts {
   readonly version: number;
   readonly confIndex: LogIndex;
@@ -33,7 +38,7 @@ export interface Member {
   readonly nodeId: NodeId;
   readonly replicaId: ReplicaId;
   /** Undefined without an answer. A partition that the member does not know yet is left out. */
-  readonly facts: ReadonlyMap<PartitionId, Facts> | undefined;
+  readonly facts: ReadonlyMap<PartitionId, CodeFacts> | undefined;
   /**
    * A member that was `lost` a moment ago, or not found yet after a start, may still be running.
    */
@@ -69,7 +74,7 @@ type Limit = readonly [version: number, reason: VersionObstacle['reason'], messa
 
 /** A member, as far as one partition is concerned. */
 interface Party extends Pick<Member, 'nodeId' | 'contact'> {
-  readonly facts: Facts | undefined;
+  readonly facts: CodeFacts | undefined;
   readonly hasReplica: boolean;
   readonly gate: FeatureObstacle['reason'] | undefined;
   /** Only for a built-in machine. */
@@ -85,7 +90,9 @@ export function planSwitch(
   const parties = partiesOf(survey, partitionId);
   const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
-  const limits = parties.map((party) => gatedLimitOf(party, version));
+  const limits = parties.map((party) =>
+    lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties)),
+  );
   const allowed = Math.min(
     newestVersion,
     wantedVersion,
@@ -138,6 +145,27 @@ function partiesOf({ members, gate, laterGate = [] }: Survey, partitionId: Parti
     if (each.facts ?? each.gate) return each;
     return each.laterGate ? { ...each, hasReplica: false } : [];
   });
+}
+
+/**
+ * Two branches may have frozen different code under one number. Only the members that differ from
+ * the first one with that version are named.
+ */
+function codeLimitOf(party: Party, parties: readonly Party[]): Limit | undefined {
+  const idOf = ({ facts }: Party, version: number): string | undefined =>
+    facts?.codeIds?.[facts.newestVersion - version];
+  const { newestVersion = 0, codeIds = [] } = party.facts ?? {};
+  for (let version = newestVersion - codeIds.length + 1; version <= newestVersion; version++) {
+    const first = parties.find((each) => idOf(each, version) !== undefined) ?? party;
+    if (idOf(first, version) === idOf(party, version)) continue;
+    const message = `has other code as version ${version} than "${first.nodeId}"; deploy the same folder of versions on all nodes`;
+    return [version - 1, 'otherCode', message];
+  }
+  return undefined;
+}
+
+function lowerOf(one: Limit | undefined, other: Limit | undefined): Limit | undefined {
+  return one === undefined || (other !== undefined && other[0] < one[0]) ? other : one;
 }
 
 const gatedLimits: Readonly<Record<FeatureObstacle['reason'], Limit>> = {

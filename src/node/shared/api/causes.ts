@@ -53,6 +53,8 @@ export const findingCauses = [
   'runs-failed',
   'service-unhealthy',
   'version-held-back',
+  'edit-not-frozen',
+  'state-lacks-fields',
   'host-shared',
   'apply-bug',
   'digest-failed',

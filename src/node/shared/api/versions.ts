@@ -8,6 +8,7 @@ export interface VersionObstacle {
   readonly nodeId: NodeId;
   /**
    * - `olderCode`: the node lacks the later version.
+   * - `otherCode`: it has frozen other code under the same number than another member.
    * - `noPrevious`: it has a replica, but no longer the code of the partition's version.
    * - `holdVersions`, `holdGeneration`: it has set this option.
    * - `earlierRelease`: its release of Kommander has no versions.
@@ -17,6 +18,7 @@ export interface VersionObstacle {
    */
   readonly reason:
     | 'olderCode'
+    | 'otherCode'
     | 'noPrevious'
     | 'holdVersions'
     | 'holdGeneration'

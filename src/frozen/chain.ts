@@ -1,0 +1,127 @@
+// Links the definitions of frozen bundles into the versions of one service. A bundle knows neither
+// its number nor its predecessor, so that old ones can be removed without a change of the others.
+
+import { invalidOption } from '../base/errors.ts';
+import { isObject } from '../base/plain-object.ts';
+import type { Database, SqliteOptions } from '../sqlite/api.ts';
+import { copyOf } from '../typed/data/copy.ts';
+import type { AnyDefinition } from '../typed/definition.ts';
+import { defineMachine } from '../typed/machine.ts';
+import { storageOf } from '../typed/service/store.ts';
+import { absentFields } from '../typed/state/absent-fields.ts';
+import { bundleName, joinedSql, type VersionsRecord } from './record.ts';
+
+/** A result of `defineMachine`. */
+export type Defined = NonNullable<AnyDefinition['previous']> & {
+  readonly definition: AnyDefinition;
+};
+
+/** What a bundle exports: the definition as it was written, which may lack `initial`. */
+export interface Bundled {
+  readonly definition: Partial<AnyDefinition>;
+}
+
+/** What the versions are made of. */
+export interface Parts {
+  readonly record: VersionsRecord;
+  /** By number. */
+  readonly bundles: Readonly<Record<number, Bundled | undefined>>;
+  /** Of `kommander/sqlite`, if the service has a folder of migrations. */
+  readonly sqlite?: ((options: SqliteOptions) => () => Database) | undefined;
+}
+
+/** @returns the newest version @throws INVALID_OPTION */
+export function chainOf({ record, bundles, sqlite }: Parts): Defined {
+  const steps = record.versions.map((version) => {
+    const written = bundles[version.number]?.definition;
+    if (written !== undefined) return { ...version, written };
+    throw invalidOption(
+      'previous',
+      `is missing: the folder of the versions does not import ${bundleName(version.number)}; run kommander freeze`,
+    );
+  });
+  const codecs = codecsOf(steps.at(-1)?.written ?? {});
+  let newest = earlierChain(steps[0]?.written.previous, codecs);
+  for (const [at, { number, id, migrationCount, written }] of steps.entries()) {
+    const migrations = record.migrations.slice(0, migrationCount);
+    const history = { schema: joinedSql(migrations), _isHistory: true };
+    const initial = written.initial ?? sqlite?.(history);
+    const sql = joinedSql(migrations.slice(steps[at - 1]?.migrationCount ?? migrationCount));
+    const own = { ...withCodecs(written, codecs), initial, version: number, _code: { id } };
+    newest = define(linked(own as AnyDefinition, { previous: newest, sql }));
+  }
+  if (newest === undefined) throw invalidOption('version', 'is missing: run kommander freeze');
+  return newest;
+}
+
+/** `defineMachine` for a definition whose types are not known. @throws INVALID_OPTION */
+export function define(definition: object): Defined {
+  return (defineMachine as (definition: object) => object)(definition) as Defined;
+}
+
+type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
+
+/** All versions must have the very same codecs, but each bundle has a copy of its own. */
+export function codecsOf({ codec, resultCodec }: Codecs): Codecs {
+  return { ...(codec && { codec }), ...(resultCodec && { resultCodec }) };
+}
+
+/** A codec that was added or left out stays so, for `defineMachine` to refuse. */
+export function withCodecs<Given extends Codecs>(definition: Given, codecs: Codecs): Given {
+  const shared = Object.entries(codecs).filter(([name]) => name in codecsOf(definition));
+  return { ...definition, ...Object.fromEntries(shared) };
+}
+
+/** The versions that were written by hand before the first frozen one, whose bundle has them. */
+function earlierChain(last: AnyDefinition['previous'], codecs: Codecs): Defined | undefined {
+  const definitions: AnyDefinition[] = [];
+  for (let each = last; each !== undefined; each = definitions[0]?.previous)
+    definitions.unshift(each.definition as AnyDefinition);
+  let previous: Defined | undefined;
+  for (const each of definitions) previous = define({ ...withCodecs(each, codecs), previous });
+  return previous;
+}
+
+function linked(
+  definition: AnyDefinition,
+  { previous, sql }: { readonly previous: Defined | undefined; readonly sql: string },
+): object {
+  if (previous === undefined) return { ...definition, migrate: undefined, migrateTimer: undefined };
+  // The first frozen version may have run as it was written. A wrong `initial` is refused later.
+  if (definition._code?.id === undefined || typeof definition.initial !== 'function')
+    return { ...definition, previous };
+  const migrate =
+    storageOf(definition) === undefined
+      ? addingFields(definition, previous.definition)
+      : afterSql(sql, definition.migrate);
+  return { ...definition, previous, migrate };
+}
+
+/** SQL stays a text where it can, because only then it runs beside the event loop. */
+function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['migrate'] {
+  if (sql === '') return own;
+  if (typeof own !== 'function') return own === undefined ? sql : `${sql}\n;\n${own}`;
+  return (database) => {
+    (database as Database).exec(sql);
+    own(database);
+  };
+}
+
+/** A field that is new in `initial` gets its initial value, unless `migrate` has given it one. */
+function addingFields(
+  { initial, migrate: own }: AnyDefinition,
+  previous: AnyDefinition,
+): AnyDefinition['migrate'] {
+  const added = absentFields(initial(), previous.initial());
+  if (added.length === 0 || typeof own === 'string') return own;
+  return (earlier) => {
+    const state = own?.(earlier) ?? earlier;
+    for (const { path, value } of added) {
+      const holder = path.slice(0, -1).reduce<unknown>((each, name) => Object(each)[name], state);
+      const name = path.at(-1) as string;
+      // `initial` may return objects that all partitions would share.
+      if (isObject(holder) && !(name in holder)) Reflect.set(holder, name, copyOf(value));
+    }
+    return state;
+  };
+}

@@ -1,0 +1,54 @@
+// Lets a node notice that it was deployed with edits that were never frozen. This is for advice
+// only: the node runs the frozen code in any case.
+
+import { existsSync, readFileSync } from 'node:fs';
+import { basename, dirname, relative, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { exactHash, textHash } from './hashes.ts';
+import { bundleName, type VersionsRecord } from './record.ts';
+import { migrationsIn } from './sql-folder.ts';
+
+/**
+ * The files that are not as they were frozen, by their paths from the working directory. A file
+ * that is missing does not count, because an application that is compiled or bundled has no
+ * sources.
+ *
+ * @param url of the file `index.js` in the folder of the versions
+ */
+export function editedFiles(url: string | undefined, record: VersionsRecord): string[] {
+  if (url?.startsWith('file:') !== true) return [];
+  const folder = dirname(fileURLToPath(url));
+  if (!basename(folder).endsWith('.versions') || !existsSync(resolve(folder, record.module)))
+    return [];
+  const differs = (path: string, hashOf: (text: string) => string, frozen: string): boolean => {
+    const text = ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
+    return text !== undefined && hashOf(text) !== frozen;
+  };
+  const sources = Object.entries(record.sources).flatMap(([path, frozen]) =>
+    differs(path, textHash, frozen) ? path : [],
+  );
+  const bundles = record.versions.flatMap(({ number, hashes }) =>
+    differs(bundleName(number), exactHash, hashes.file) ? bundleName(number) : [],
+  );
+  const paths = [...sources, ...editedMigrations(folder, record), ...bundles];
+  return paths.map((path) => relative('.', resolve(folder, path)));
+}
+
+function editedMigrations(folder: string, record: VersionsRecord): string[] {
+  const { migrationsFolder } = record;
+  if (migrationsFolder === undefined) return [];
+  const frozen = new Map(record.migrations.map(({ name, sql }) => [name, sql]));
+  const present = ifReadable(() => migrationsIn(resolve(folder, migrationsFolder))) ?? [];
+  return present.flatMap(({ name, sql }) =>
+    frozen.get(name) === sql ? [] : `${migrationsFolder}/${name}`,
+  );
+}
+
+/** A node needs none of these files, so no trouble with one may keep it from starting. */
+function ifReadable<Result>(read: () => Result): Result | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,190 @@
+// Makes one file of a service's module and of all that it imports but Kommander, and refuses code
+// that would not do the same from that file. The text does not depend on where the project is.
+
+import { readFileSync } from 'node:fs';
+import { dirname, relative, resolve, sep } from 'node:path';
+import { must } from '../../base/assert.ts';
+import { exactHash, textHash } from '../hashes.ts';
+import { type Built, type Esbuild, firstMessageOf, type PluginBuild } from './esbuild.ts';
+import { refusal, shown } from './refusal.ts';
+import { type Service, versionsImport } from './services.ts';
+
+/** The code of a service as it is now. */
+export interface Bundle {
+  /** With a placeholder for each `schema` that it imports: see `withSchemas`. */
+  readonly text: string;
+  /** The folders of versions that it imports, by their placeholders. */
+  readonly folders: ReadonlyMap<string, string>;
+  /** As in `VersionsRecord`. */
+  readonly sources: Readonly<Record<string, string>>;
+  readonly inputsHash: string;
+}
+
+/** The modules of Node.js that only compute. All others reach what a bundle cannot keep. */
+const pureModules = new Set([
+  ...['assert', 'async_hooks', 'buffer', 'crypto', 'diagnostics_channel', 'events', 'path'],
+  ...['perf_hooks', 'punycode', 'querystring', 'stream', 'string_decoder', 'url', 'util', 'zlib'],
+]);
+
+/** What esbuild would let pass, by the id of its message. */
+const unfrozenThings: Readonly<Record<string, string>> = {
+  'empty-import-meta': 'uses import.meta, which would point elsewhere',
+  'unsupported-dynamic-import': 'imports a module whose name is computed',
+  'unsupported-require-call': 'requires a module whose name is computed',
+};
+
+const advice = "Move what the commands and queries do not need out of the service's modules";
+const namespace = 'versions';
+
+/** @throws INVALID_ARGUMENT */
+export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bundle> {
+  const base = dirname(service.module);
+  const folders = new Map<string, string>();
+  const built = await build(esbuild, service, folders);
+  checkImports(service, built);
+  const files = Object.keys(built.metafile.inputs).filter(
+    (path) => path !== '<stdin>' && !path.startsWith(`${namespace}:`),
+  );
+  const hashes = files.map((path) => ({
+    path: resolve(base, path),
+    hash: textHash(readFileSync(resolve(base, path), 'utf8')),
+    isOwn: !path.includes('node_modules/'),
+  }));
+  const sources = hashes.flatMap(({ path, hash, isOwn }) =>
+    isOwn ? [[pathFrom(service.folder, path), hash] as const] : [],
+  );
+  return {
+    text: headOf(built) + withoutPlaces(must(built.outputFiles[0], 'it has an entry').text, files),
+    folders,
+    sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
+    inputsHash: exactHash([...new Set(hashes.map(({ hash }) => hash))].sort().join()),
+  };
+}
+
+/**
+ * The text to store. The schemas come in last, so that a migration changes the hash of no code,
+ * least of all that of another service.
+ */
+export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string): string {
+  let { text } = bundle;
+  for (const [placeholder, folder] of bundle.folders)
+    text = text.replace(JSON.stringify(placeholder), () => JSON.stringify(schemaIn(folder)));
+  return text;
+}
+
+/** Equal for texts that differ only in comments and layout. */
+export async function codeHash(esbuild: Esbuild, text: string): Promise<string> {
+  const options = { minifyWhitespace: true, legalComments: 'none', logLevel: 'silent' };
+  return exactHash((await esbuild.transform(text, options)).code);
+}
+
+/** A relative path with `/`, as files of the repository have it. */
+export function pathFrom(folder: string, path: string): string {
+  return relative(folder, path).replaceAll(sep, '/');
+}
+
+async function build(
+  esbuild: Esbuild,
+  service: Service,
+  folders: Map<string, string>,
+): Promise<Built> {
+  const base = dirname(service.module);
+  // A bundle gets no history, neither its own nor that of a service to which it sends messages.
+  const setup = (plugin: PluginBuild): void => {
+    plugin.onResolve({ filter: versionsImport }, ({ path, resolveDir }) => ({
+      path: pathFrom(base, dirname(resolve(resolveDir, path))),
+      namespace,
+    }));
+    plugin.onLoad({ filter: /./, namespace }, ({ path }) => {
+      const placeholder = `the schema in ${path}`;
+      folders.set(placeholder, resolve(base, path));
+      const versions = "export { bundledVersions as versions } from 'kommander/frozen';";
+      return { contents: `${versions} export const schema = ${JSON.stringify(placeholder)};` };
+    });
+  };
+  const entry = JSON.stringify(`./${pathFrom(base, service.module)}`);
+  try {
+    return await esbuild.build({
+      stdin: { contents: `export { ${service.name} as service } from ${entry};`, resolveDir: base },
+      absWorkingDir: base,
+      bundle: true,
+      format: 'esm',
+      platform: 'node',
+      target: 'es2022',
+      supported: { 'import-meta': false, 'top-level-await': false },
+      external: ['kommander', 'kommander/*'],
+      legalComments: 'eof',
+      plugins: [{ name: namespace, setup }],
+      logOverride: Object.fromEntries(Object.keys(unfrozenThings).map((id) => [id, 'error'])),
+      logLevel: 'silent',
+      metafile: true,
+      write: false,
+    });
+  } catch (error) {
+    const message = firstMessageOf(error);
+    if (message === undefined) throw error;
+    const { id, text, location } = message;
+    const place = location ? `${shown(resolve(base, location.file))}:${location.line}` : 'it';
+    const problem = unfrozenThings[id] ? ` ${unfrozenThings[id]}` : `: ${text}`;
+    throw refusal(`"${service.name}" cannot be frozen: ${place}${problem}. ${advice}`);
+  }
+}
+
+/** Looks only at what is left after unused code was dropped. */
+function checkImports(service: Service, { metafile, outputFiles }: Built): void {
+  const output = must(Object.values(metafile.outputs)[0], 'it has an entry');
+  const isAllowed = (path: string): boolean => {
+    const [name = ''] = path.replace(/^node:/, '').split('/');
+    return name === 'kommander' || pureModules.has(name);
+  };
+  const refused = output.imports.find(({ path }) => !isAllowed(path))?.path;
+  if (refused !== undefined) {
+    const isUser = (file: string): boolean =>
+      Boolean(output.inputs[file]?.bytesInOutput) &&
+      metafile.inputs[file]?.imports.some(({ path }) => path === refused) === true;
+    const base = dirname(service.module);
+    const files = importChain(metafile, isUser).map((file) => shown(resolve(base, file)));
+    const [first = shown(service.module), ...others] = files;
+    throw refusal(
+      `"${service.name}" cannot be frozen: ${first} imports ${[...others, refused].join(', which imports ')}, and a frozen version must not depend on files, processes or the network. ${advice}`,
+    );
+  }
+  // Loading an old version must not start the program.
+  if (/\bopenNode\d*\(/.test(outputFiles[0]?.text ?? ''))
+    throw refusal(`"${service.name}" cannot be frozen: its modules call openNode. ${advice}`);
+}
+
+/** The shortest way from the service's module to a file that `isWanted`; empty if there is none. */
+function importChain({ inputs }: Built['metafile'], isWanted: (file: string) => boolean): string[] {
+  const chains = new Map<string, string[]>([['<stdin>', []]]);
+  for (const [file, chain] of chains) {
+    if (isWanted(file)) return chain;
+    for (const { path } of inputs[file]?.imports ?? [])
+      if (!chains.has(path)) chains.set(path, [...chain, path]);
+  }
+  return [];
+}
+
+function headOf({ metafile }: Built): string {
+  const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
+  const lines = ['// Frozen by `kommander freeze`. Never edit or format this file.'];
+  // CommonJS requires the modules of Node.js. Any place will do to find those.
+  if (imports.some(({ kind }) => kind === 'require-call'))
+    lines.push(
+      "import { createRequire as __createRequire } from 'node:module';",
+      'const require = __createRequire(process.execPath);',
+    );
+  return `${lines.join('\n')}\n`;
+}
+
+/** esbuild names each file in a comment, and CommonJS in the code too. Packages lie anywhere. */
+function withoutPlaces(text: string, files: readonly string[]): string {
+  const inputs = new Set(files);
+  const short = (path: string): string =>
+    inputs.has(path) ? path.replace(/^.*node_modules\//, '') : path;
+  return text
+    .replace(/^\/\/ (.*node_modules\/.*)$/gm, (_, path: string) => `// ${short(path)}`)
+    .replace(/^( +(?:async )?)"(.*node_modules\/[^"]*)"\(/gm, (_, indent: string, path: string) => {
+      return `${indent}"${short(path)}"(`;
+    });
+}

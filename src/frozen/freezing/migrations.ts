@@ -1,0 +1,40 @@
+// Compares a folder of SQL migrations with those that are frozen. A cluster has run these, so they
+// can neither change nor go.
+
+import { join } from 'node:path';
+import { messageOf } from '../../base/thrown.ts';
+import type { Migration, VersionsRecord } from '../record.ts';
+import { migrationsIn } from '../sql-folder.ts';
+import { refusal, shown } from './refusal.ts';
+
+/**
+ * The frozen migrations in their order, and then the new ones, even if a merge has brought one
+ * whose name comes earlier.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export function migrationsAfter(record: VersionsRecord, folder: string): Migration[] {
+  const present = readable(folder);
+  for (const [at, { name, sql }] of record.migrations.entries()) {
+    const found = present.find((each) => each.name === name);
+    if (found?.sql === sql) continue;
+    const first = record.versions.find(({ migrationCount }) => migrationCount > at);
+    const problem = found === undefined ? 'is missing' : 'has changed';
+    throw refusal(
+      `${shown(join(folder, name))} ${problem}, but version ${first?.number} has it. Put it back, and make the change in a new migration. Only if no cluster has switched to that version, freeze with --replace ${first?.number}`,
+    );
+  }
+  const frozen = new Set(record.migrations.map(({ name }) => name));
+  return [...record.migrations, ...present.filter(({ name }) => !frozen.has(name))];
+}
+
+function readable(folder: string): Migration[] {
+  let present: Migration[];
+  try {
+    present = migrationsIn(folder);
+  } catch (cause) {
+    throw refusal(`the migrations in ${shown(folder)} cannot be read: ${messageOf(cause)}`, cause);
+  }
+  if (present.length > 0) return present;
+  throw refusal(`${shown(folder)} has no file *.sql; write or generate the first migration`);
+}

@@ -1,0 +1,119 @@
+// Loads a new bundle as a node would, so that what a node would refuse is never frozen.
+
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { messageOf } from '../../base/thrown.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { storageOf } from '../../typed/service/store.ts';
+import { type Bundled, chainOf, type Parts } from '../chain.ts';
+import { exactHash } from '../hashes.ts';
+import { bundleName, type VersionsRecord } from '../record.ts';
+import { refusal, shown } from './refusal.ts';
+import type { Service } from './services.ts';
+
+/**
+ * Runs the text beside the service's module, from where it finds Kommander.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export async function loaded(service: Service, text: string): Promise<Bundled> {
+  const path = join(service.folder, `.trial-${process.pid}.mjs`);
+  const created = mkdirSync(service.folder, { recursive: true });
+  let exported: unknown;
+  try {
+    writeFileSync(path, text);
+    exported = await serviceIn(path, exactHash(text));
+  } catch (cause) {
+    const problem = `its bundle fails to load: ${messageOf(cause)}`;
+    throw refusal(`"${service.name}" cannot be frozen: ${problem}`, cause);
+  } finally {
+    rmSync(created ?? path, { recursive: true, force: true });
+  }
+  // Without the spread, `defineMachine` returns a function.
+  if (typeof exported === 'object' && Object(exported).definition !== undefined)
+    return exported as Bundled;
+  throw refusal(
+    `the export "${service.name}" of ${shown(service.module)} must be defineMachine({ ...versions, … })`,
+  );
+}
+
+/** The newest of the versions that are frozen already. */
+export async function newestIn(
+  { folder }: Service,
+  { versions }: VersionsRecord,
+): Promise<Bundled | undefined> {
+  const newest = versions.at(-1);
+  if (newest === undefined) return undefined;
+  return (await serviceIn(join(folder, bundleName(newest.number)), newest.hashes.file)) as Bundled;
+}
+
+/** @param hash keeps Node.js from giving the module that the path had earlier */
+async function serviceIn(path: string, hash: string): Promise<unknown> {
+  const exported = (await import(`${pathToFileURL(path).href}?${hash}`)) as { service: unknown };
+  return exported.service;
+}
+
+/**
+ * Checks the last of the record's versions, which is `next`, against the one before it.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export function tryVersion(
+  service: Service,
+  { record, sqlite }: Omit<Parts, 'bundles'>,
+  { next, last }: { readonly next: Bundled; readonly last: Bundled | undefined },
+): void {
+  const versions = record.versions.slice(-2);
+  const number = versions.at(-1)?.number ?? 0;
+  const hasSql = record.migrationsFolder !== undefined;
+  const problem =
+    problemOf(next.definition, hasSql) ??
+    (last && leftoverOf(next.definition, last.definition, number - 1));
+  if (problem !== undefined) throw refusal(`the definition of "${service.name}" ${problem}`);
+  try {
+    const bundles = { [number - 1]: last, [number]: next };
+    chainOf({ record: { ...record, versions }, bundles, sqlite: hasSql ? sqlite : undefined });
+  } catch (cause) {
+    throw refusal(`"${service.name}" cannot be frozen: ${messageOf(cause)}`, cause);
+  }
+}
+
+function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | undefined {
+  const { initial, commands } = next;
+  if (commands === undefined) return 'needs commands';
+  if (initial === undefined && !hasSql)
+    return 'has no initial; give it one, or name a folder of SQL files with --migrations';
+  if (initial !== undefined && hasSql && storageOf({ initial }) === undefined)
+    return 'has a folder of SQL migrations, but its initial is not in SQLite; leave initial out';
+  return undefined;
+}
+
+/** What belongs to one version must not stay in the source for the next. */
+function leftoverOf(
+  next: Partial<AnyDefinition>,
+  last: Partial<AnyDefinition>,
+  lastNumber: number,
+): string | undefined {
+  const own = (['version', 'previous'] as const).filter((name) => next[name] !== undefined);
+  if (own.length > 0)
+    return `has ${own.join(' and ')}, which ...versions gives it now; delete that`;
+  const repeated = (['migrate', 'migrateTimer'] as const).find(
+    (name) => next[name] !== undefined && wordsOf(next[name]) === wordsOf(last[name]),
+  );
+  if (repeated === undefined || (repeated === 'migrateTimer' && keepsTimers(next)))
+    return undefined;
+  return `still has the ${repeated} of version ${lastNumber}, which would run a second time; delete it`;
+}
+
+/** esbuild numbers names that collide, and other imports can change those numbers. */
+function wordsOf(step: unknown): string {
+  return typeof step === 'function'
+    ? String(step).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
+    : String(step);
+}
+
+/** `migrateTimer: () => undefined` vouches for timers whose schemas transform, in every version. */
+function keepsTimers({ migrateTimer }: Partial<AnyDefinition>): boolean {
+  return migrateTimer?.length === 0 && (migrateTimer as () => unknown)() === undefined;
+}

@@ -1,0 +1,27 @@
+// Hashes of texts that are equal in every checkout.
+
+import { hash } from 'node:crypto';
+
+/** A quoted text, or else a run of white space and of the comments that follow white space. */
+const textOrSpace =
+  /('(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*"|`(?:[^`\\]|\\.)*`)|\s(?:\s|\/\/[^\n]*|\/\*.*?\*\/)*/gs;
+
+/** The text as Git stores it: its lines end with LF, and it has no byte order mark. */
+export function asStored(text: string): string {
+  return text.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n');
+}
+
+/** 64 bits, which is plenty against accidents. */
+export function exactHash(text: string): string {
+  return hash('sha256', asStored(text)).slice(0, 16);
+}
+
+/**
+ * Ignores comments and the amount of white space too. It needs no parser, so that a node can use
+ * it. For that it may misjudge a regular expression, so nothing relies on it where bundles can be
+ * compared.
+ */
+export function textHash(source: string): string {
+  const spaced = ` ${asStored(source)} `;
+  return exactHash(spaced.replace(textOrSpace, (_, text?: string) => text ?? ' '));
+}

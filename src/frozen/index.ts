@@ -1,0 +1,80 @@
+// `kommander/frozen`: what the files that `kommander freeze` writes import. Applications do not
+// call it themselves, but they keep those files, so later releases must go on reading them.
+
+import { invalidOption } from '../base/errors.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { AnyDefinition } from '../typed/definition.ts';
+import { type Deployed, deployedKey } from '../typed/deployed.ts';
+import { instanceOf } from '../typed/machine.ts';
+import { placedCommands } from '../typed/service/messages/addresses.ts';
+import { storageOf } from '../typed/service/store.ts';
+import { chainOf, codecsOf, type Defined, define, type Parts, withCodecs } from './chain.ts';
+import { editedFiles } from './edits.ts';
+import { joinedSql, recordFormat } from './record.ts';
+
+/**
+ * Stands for `versions` inside a bundle. There `defineMachine` only keeps the definition, and makes
+ * the commands into addresses for messages and timers.
+ */
+export const bundledVersions: object = {
+  _define(definition: AnyDefinition): object {
+    const { queries, events } = definition;
+    return { definition, commands: placedCommands(definition), queries, events };
+  },
+};
+
+/**
+ * Makes the exports of the file `index.js` in a folder of versions.
+ *
+ * @param folder `url` is that of the file, if the application is not bundled
+ * @throws INVALID_OPTION
+ */
+export function openVersions(folder: Parts & { readonly url?: string | undefined }): {
+  readonly versions: object;
+  readonly schema: string;
+} {
+  const { record, url } = folder;
+  if (record.format !== recordFormat)
+    throw invalidOption('version', 'was frozen by a later release of Kommander; upgrade it');
+  const frozen = chainOf(folder).definition;
+  const { version, previous, migrate, initial } = frozen;
+  const _define = (written: AnyDefinition): object => {
+    const machine = define(draftOf(written, frozen));
+    const deployed = deployedOf(machine, frozen, () => editedFiles(url, record));
+    return Object.assign(machine, { [deployedKey]: deployed });
+  };
+  return {
+    versions: { version, previous, migrate, initial, _define },
+    schema: joinedSql(record.migrations),
+  };
+}
+
+/**
+ * The source as it is now, in the place of the newest version. The way to that version is the
+ * frozen one, for a migration in the source may be meant for the next.
+ */
+function draftOf(written: AnyDefinition, frozen: AnyDefinition): object {
+  const { version, previous, migrate, migrateTimer, _code } = frozen;
+  const isInMemory = storageOf(frozen) === undefined && storageOf(written) === undefined;
+  const initial = isInMemory ? written.initial : frozen.initial;
+  const way = { version, previous, initial, migrate, migrateTimer, _code };
+  return { ...withCodecs(written, codecsOf(frozen)), ...way };
+}
+
+function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => string[]): Deployed {
+  // `authorize` is not replicated, and may use what the application has set up at its start.
+  const { authorize = frozen.authorize } = draft.definition;
+  const machine = define({ ...frozen, authorize });
+  const create = machine as unknown as (partitionId: PartitionId) => StateMachine;
+  return {
+    definition: machine.definition,
+    findEdits,
+    create(partitionId) {
+      const replica = create(partitionId);
+      // The application asks its node for the service by the value that it has defined.
+      Object.assign(instanceOf(replica) ?? {}, { machine: draft });
+      return replica;
+    },
+  };
+}

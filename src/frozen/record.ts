@@ -1,0 +1,61 @@
+// The file `versions.json`, in which `kommander freeze` keeps what it knows of a service. It lives
+// in the application's repository, so every later release must read it. All its paths are relative
+// to its folder, and have `/`.
+
+/** The format of `versions.json`, and of the files beside it. */
+export const recordFormat = 1;
+
+/** The versions of one service. */
+export interface VersionsRecord {
+  readonly format: number;
+  /** Ascending, without gaps. Only the record of a service that was never frozen has none. */
+  readonly versions: readonly FrozenVersion[];
+  /** The folder of SQL migrations, if the service has one. */
+  readonly migrationsFolder?: string | undefined;
+  /** In the order in which they run, which a merge may have made another than that of the names. */
+  readonly migrations: readonly Migration[];
+  /** The module that exports the service. */
+  readonly module: string;
+  /** The `textHash` of each file of the application that the newest version was made from. */
+  readonly sources: Readonly<Record<string, string>>;
+}
+
+/** One file of SQL. Its lines end with LF. */
+export interface Migration {
+  readonly name: string;
+  readonly sql: string;
+}
+
+/** What is known of one bundle. */
+export interface FrozenVersion {
+  readonly number: number;
+  /**
+   * Tells this version from one that another branch has given the same number. The first frozen
+   * version has none, because a cluster may have run its code before it was frozen.
+   */
+  readonly id?: string | undefined;
+  /** How many of the `migrations` make its schema. */
+  readonly migrationCount: number;
+  /** The release of esbuild that has made the bundle. */
+  readonly esbuild: string;
+  readonly hashes: {
+    /** Of the bundle's file. */
+    readonly file: string;
+    /** Of its code, without comments, layout and the schemas from folders. */
+    readonly code: string;
+    /** The same without the function `migrate`. */
+    readonly commands: string;
+    /** Of the files that went into it, wherever they were. It does not depend on esbuild. */
+    readonly inputs: string;
+  };
+}
+
+/** The name of a version's bundle. */
+export function bundleName(number: number): string {
+  return `${number}.mjs`;
+}
+
+/** The statements of several files as one text. A file may end in a comment, or without `;`. */
+export function joinedSql(migrations: readonly Migration[]): string {
+  return migrations.map(({ sql }) => sql).join('\n;\n');
+}

@@ -1,0 +1,31 @@
+// Finds the fields that `initial` has and another state lacks. A command that adds to such a field
+// would store NaN.
+
+/** Where a field is, from the state down, and what `initial` gives it. */
+export interface AbsentField {
+  readonly path: readonly string[];
+  readonly value: unknown;
+}
+
+/** The objects that are looked into. `initial` may return a cycle. */
+export const objectsMax = 256;
+
+/** Looks into nested objects, but not into lists and maps, whose entries are data. */
+export function absentFields(initial: object, state: object): AbsentField[] {
+  const absent: AbsentField[] = [];
+  const pairs = [{ path: [] as string[], wanted: initial as unknown, found: state as unknown }];
+  for (const { path, wanted, found } of pairs) {
+    if (!hasFields(wanted) || !hasFields(found)) continue;
+    for (const [name, value] of Object.entries(wanted)) {
+      if (value === undefined) continue;
+      if (!(name in found)) absent.push({ path: [...path, name], value });
+      else if (hasFields(value) && pairs.length < objectsMax)
+        pairs.push({ path: [...path, name], wanted: value, found: found[name] });
+    }
+  }
+  return absent;
+}
+
+function hasFields(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === '[object Object]';
+}
