@@ -220,7 +220,8 @@ export function sequenceIn(name: string): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-function digitsOf(number: number): string {
+/** A number in a name. All have the same length, so that names sort as their numbers do. */
+export function digitsOf(number: number): string {
   return String(number).padStart(12, '0');
 }
 

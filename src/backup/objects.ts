@@ -7,7 +7,7 @@ import { deflateRaw, deflateRawSync, inflateRaw, inflateRawSync } from 'node:zli
 import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { messageOf } from '../base/thrown.ts';
+import { errorCodeOf, messageOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import type { Clock } from '../ports/clock.ts';
 import { pause } from '../ports/pauses.ts';
@@ -31,6 +31,9 @@ const inlineBytesMax = 32_768;
 const chunkSize = 1_048_576;
 const fastest = { level: 1 };
 const pageNamesMax = 1_000;
+const deletionsMax = 8;
+/** Damaged records in a row, below which no sound one is looked for. */
+const damagedRecordsMax = 1_000;
 const repeatMs = { min: 100, max: 2_000 } as const;
 
 /**
@@ -91,25 +94,74 @@ function checksumOf(name: string, packed: Uint8Array): Buffer {
   return createHash('sha256').update(`${name}\n`).update(packed).digest();
 }
 
+/** A record that is not merged yet. `RecordReader` reads any. @throws as `getObject` */
 export function getRecord(objects: Objects, sequence: number): Promise<BackupRecord> {
   return getObject(objects, recordName(sequence), recordCodec);
 }
 
 /** Undefined if the store has no backup. */
 export async function newestRecord(objects: Objects): Promise<BackupRecord | undefined> {
-  for await (const name of namesIn(objects, recordsPrefix, 8)) {
+  for await (const name of namesIn(objects, recordsPrefix, { limit: 8 })) {
     const sequence = sequenceIn(name);
     if (sequence !== undefined) return getRecord(objects, sequence);
   }
   return undefined;
 }
 
+/** The newest record that can be read, and what lies above it. */
+export interface SoundRecord {
+  readonly record: BackupRecord;
+  /** The newer records, which are damaged, from the newest down. */
+  readonly damaged: readonly { readonly sequence: number; readonly error: KommanderError }[];
+}
+
+/**
+ * As `newestRecord`, but passes over damaged ones, such as the last files of an interrupted copy.
+ * @throws the error of the newest record, if none can be read
+ */
+export async function newestSound(objects: Objects): Promise<SoundRecord | undefined> {
+  const damaged: SoundRecord['damaged'][number][] = [];
+  for await (const name of namesIn(objects, recordsPrefix, { limit: 8 })) {
+    const sequence = sequenceIn(name);
+    if (sequence === undefined) continue;
+    try {
+      return { record: await getRecord(objects, sequence), damaged };
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      damaged.push({ sequence, error });
+      // A wrong key fails for every record, and must be told at once.
+      const isOfKey = damaged.every((each) => each.error.code === 'INVALID_OPTION');
+      if (damaged.length >= (isOfKey ? 2 : damagedRecordsMax)) break;
+    }
+  }
+  if (damaged[0] !== undefined) throw damaged[0].error;
+  return undefined;
+}
+
+/**
+ * Whether an error of `getObject` concerns only its object. Damage to the head of an encrypted
+ * object looks like a wrong key, so that counts too, for a caller who has read another object.
+ */
+export function isDamage(error: unknown): error is KommanderError {
+  if (isKommanderError(error, 'INVALID_OPTION')) return error.details.option === 'key';
+  return isKommanderError(error, 'BACKUP_CORRUPT');
+}
+
+/** Undefined if the reading meets a missing or damaged object. */
+export function unlessDamaged<Value>(reading: Promise<Value>): Promise<Value | undefined> {
+  return reading.catch((error: unknown) => {
+    if (!isDamage(error)) throw error;
+    return undefined;
+  });
+}
+
+/** The names with a prefix, in ascending order, fetched in pages of `limit`. */
 export async function* namesIn(
   objects: Objects,
   prefix: string,
-  limit: number = pageNamesMax,
+  { after: start, limit = pageNamesMax }: { readonly after?: string; readonly limit?: number } = {},
 ): AsyncGenerator<string, undefined> {
-  for (let after: string | undefined; ; ) {
+  for (let after = start; ; ) {
     const page = await called(objects, (store, call) =>
       store.list(prefix, { ...call, after, limit }),
     );
@@ -121,8 +173,18 @@ export async function* namesIn(
   }
 }
 
-export function deleteObject(objects: Objects, name: string): Promise<void> {
-  return called(objects, (store, call) => store.delete(name, call));
+/** Deletes a few objects at a time. @throws BACKUP_STORE_FAILED, ABORTED */
+export async function deleteObjects(
+  objects: Objects,
+  names: AsyncIterable<string> | Iterable<string>,
+): Promise<void> {
+  const batch: string[] = [];
+  const deleteBatch = (): Promise<unknown> =>
+    Promise.all(
+      batch.splice(0).map((name) => called(objects, (store, call) => store.delete(name, call))),
+    );
+  for await (const name of names) if (batch.push(name) === deletionsMax) await deleteBatch();
+  await deleteBatch();
 }
 
 async function bytesAt(objects: Objects, name: string): Promise<Buffer | undefined> {
@@ -176,13 +238,28 @@ async function calledOnce<Result>(objects: Objects, work: Work<Result>): Promise
   }
 }
 
-function storeFailed({ title }: Objects, reason: string, cause?: unknown): KommanderError {
-  return new KommanderError(
-    `the store of the backup, ${title}, has failed: ${reason}; check that it can be reached, and has room`,
-    { code: 'BACKUP_STORE_FAILED', details: { reason }, cause },
-  );
+/** Whether a file system has refused a call because of its permissions. */
+export function isDenial(cause: unknown): boolean {
+  return ['EACCES', 'EPERM'].includes(errorCodeOf(cause) ?? '');
 }
 
+/** The error for a failure of the store that is not one of Kommander's own. */
+export function storeFailed(
+  { title }: Pick<Objects, 'title'>,
+  reason: string,
+  cause?: unknown,
+): KommanderError {
+  const advice = isDenial(cause)
+    ? 'only the user of the nodes may use their backup, so run as that user, or change the permissions'
+    : 'check that it can be reached, and has room';
+  return new KommanderError(`the store of the backup, ${title}, has failed: ${reason}; ${advice}`, {
+    code: 'BACKUP_STORE_FAILED',
+    details: { reason },
+    cause,
+  });
+}
+
+/** The error for an object that is missing, or is not what its name says. */
 export function damagedObject({ title }: Objects, file: string, problem: string): KommanderError {
   const reason = `${file} ${problem}`;
   return new KommanderError(

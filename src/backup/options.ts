@@ -13,12 +13,15 @@ import { type OpenedStore, openStore } from './stores/open.ts';
 
 export interface BackupSettings extends OpenedStore {
   readonly keepMs: number;
+  /** The time between two cuts while there are writes. */
+  readonly intervalMs: number;
   readonly heldBytesMax: number;
   readonly timeoutMs: number;
 }
 
 const unitsMs: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 const keepMs = { min: 10_000, max: 3_650 * 864e5 } as const;
+const intervalMs = { min: 1_000, max: 600_000 } as const;
 
 export const locationRule: TestRule & { readonly isRequired: true; readonly isSecret: true } = {
   expected: 's3://bucket/path, the path of a directory, or a store',
@@ -30,6 +33,7 @@ export const locationRule: TestRule & { readonly isRequired: true; readonly isSe
 type Checked = BackupAccess & {
   readonly to: BackupLocation;
   readonly keep: string | number;
+  readonly interval: string | number;
   readonly heldBytesMax: number;
 };
 
@@ -40,6 +44,12 @@ const backupOptionTable: OptionTable<Checked> = {
     accepts: (keep) => millisecondsOf(keep) >= keepMs.min && millisecondsOf(keep) <= keepMs.max,
     byDefault: '7d',
   },
+  interval: {
+    expected: "a time from '1s' to '10m', with the unit s or m, or in milliseconds",
+    accepts: (time) =>
+      millisecondsOf(time) >= intervalMs.min && millisecondsOf(time) <= intervalMs.max,
+    byDefault: '1s',
+  },
   heldBytesMax: { min: 1_024, max: 2 ** 40, byDefault: 2 ** 30 },
   ...accessOptionTable,
 };
@@ -47,11 +57,12 @@ const backupOptionTable: OptionTable<Checked> = {
 /** @throws INVALID_OPTION */
 export async function backupSettings(given: BackupOptions, clock: Clock): Promise<BackupSettings> {
   const checked = settingsOf(backupOptionTable, given, { prefix: 'backup.' });
-  const { to: location, keep, heldBytesMax, ...access } = checked;
+  const { to: location, keep, interval, heldBytesMax, ...access } = checked;
   const opened = await openStore({ location, access, option: 'backup.to', clock });
   return {
     ...opened,
     keepMs: millisecondsOf(keep),
+    intervalMs: Math.round(millisecondsOf(interval)),
     heldBytesMax,
     timeoutMs: Number(access.timeoutMs),
   };

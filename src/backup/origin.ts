@@ -46,6 +46,8 @@ export interface Origin {
   /** Letters and digits that no other call in this cluster gives. */
   unique(): string;
   system(): Position;
+  /** Whether every node that may ship can read merged records. */
+  mayMerge(): boolean;
   /** @returns `known` itself if nothing was committed since */
   takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;
   /** @returns undefined if the partition's range or version has changed meanwhile */

@@ -1,8 +1,8 @@
-// Looks after the store now and then: checks that it still has what the newest cut needs, and
-// deletes what no kept cut needs. A record gives up the old cuts first, and their objects go one
-// sweep later, so a crash at any step leaves every listed time restorable.
+// Decides which cuts are too old to keep, and deletes the objects that only they need. It also
+// checks that the store still has what the newest cut needs (docs/internals/backups.md#retention).
 
-import { isKommanderError } from '../base/errors.ts';
+import { assert } from '../base/assert.ts';
+import { listBundles, singleRecordsIn } from './bundles.ts';
 import { type Chain, type Head, runMsOf } from './chain.ts';
 import {
   type BackupRecord,
@@ -11,106 +11,95 @@ import {
   layoutCodec,
   pieceName,
   recordName,
-  recordsPrefix,
   sequenceIn,
   statesPrefix,
 } from './format.ts';
-import { deleteObject, getObject, getRecord, namesIn } from './objects.ts';
+import { deleteObjects, getObject, namesIn, type Objects, unlessDamaged } from './objects.ts';
+import { RecordReader } from './record-reader.ts';
 import type { CutPlace } from './spans.ts';
 
-const sweepMsMax = 3_600_000;
-const deletionsMax = 8;
-/** The records among which the first one to keep is chosen. */
-const candidatesMax = 65_536;
-
-export function sweepIntervalMs(keepMs: number): number {
-  return Math.min(sweepMsMax, keepMs / 8);
+/**
+ * Deletes what no cut from this record on needs. If the record or its layout cannot be read, it
+ * deletes nothing, and that record is given up in its turn.
+ *
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
+export async function deleteBefore(objects: Objects, firstSequence: number): Promise<void> {
+  const bundles = await listBundles(objects);
+  const first = await unlessDamaged(new RecordReader(objects, bundles).get(firstSequence));
+  const layout = first && (await unlessDamaged(getObject(objects, first.layout, layoutCodec)));
+  if (first === undefined || layout === undefined) return;
+  const { neededSequence } = first;
+  assert(neededSequence <= firstSequence, 'a cut needs its own record');
+  const isNeedless = needlessRule(first, layout.bases);
+  // The names are not gathered, because a backup may have millions.
+  async function* needless(): AsyncGenerator<string, undefined> {
+    for await (const name of namesIn(objects, statesPrefix)) if (isNeedless(name)) yield name;
+    for (const { name, throughSequence } of bundles)
+      if (throughSequence < neededSequence) yield name;
+    const older = { fromSequence: 1, throughSequence: neededSequence - 1 };
+    for await (const sequence of singleRecordsIn(objects, older)) yield recordName(sequence);
+  }
+  await deleteObjects(objects, needless());
 }
 
-export interface Swept {
-  /** An object that the newest cut needs, and the store lacks. */
-  readonly missing: string | undefined;
-  /** The first cut to keep, if there are earlier ones. */
-  readonly floor: CutPlace | undefined;
+/** Tells the layouts and pieces that neither `first` nor a later record needs. */
+function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: string) => boolean {
+  const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
+  return (name) =>
+    (sequenceIn(name) ?? Infinity) < first.neededSequence && !named.has(name.replace(/\/\d+$/, ''));
+}
+
+/** The first record whose entries the newest cut needs. */
+export function tailSequence({ sequence, tails }: BackupRecord): number {
+  return tails.reduce((min, { fromSequence }) => Math.min(min, fromSequence), sequence);
 }
 
 /**
- * The names are not kept, because a backup may have millions.
- * @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED, ABORTED
+ * An object that the newest cut needs, and the store lacks. It reads listings only.
+ * @throws BACKUP_STORE_FAILED, ABORTED
  */
-export async function sweep(chain: Chain, head: Head): Promise<Swept> {
-  const { objects } = chain;
-  const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
-  const step = Math.ceil((head.sequence + 1 - firstSequence) / candidatesMax);
-  const isNeedless = await needlessRule(chain, head);
+export async function missingObject(objects: Objects, head: Head): Promise<string | undefined> {
   const unseen = new Set([head.layout, ...head.bases.flatMap(pieceNames)]);
-  // The records are listed from the newest down, so this stops above the first one that is missing.
-  let unseenSequence = head.sequence;
-  const candidates: number[] = [];
-  const needless: string[] = [];
-  const deleteNeedless = (): Promise<unknown> =>
-    Promise.all(needless.splice(0).map((name) => deleteObject(objects, name)));
-  for (const prefix of [recordsPrefix, statesPrefix]) {
-    for await (const name of namesIn(objects, prefix)) {
-      const sequence = sequenceIn(name) ?? Infinity;
-      unseen.delete(name);
-      if (isNeedless(name, sequence) && needless.push(name) === deletionsMax)
-        await deleteNeedless();
-      if (prefix !== recordsPrefix || sequence > head.sequence) continue;
-      if (sequence === unseenSequence) unseenSequence -= 1;
-      if (sequence >= firstSequence && (head.sequence - sequence) % step === 0)
-        candidates.push(sequence);
-    }
-  }
-  await deleteNeedless();
-  const fromSequences = [head.sequence, ...head.tails.map((tail) => tail.fromSequence)];
-  if (fromSequences.some((from) => from <= unseenSequence)) unseen.add(recordName(unseenSequence));
+  for await (const name of namesIn(objects, statesPrefix)) unseen.delete(name);
   const [missing] = unseen;
-  if (missing !== undefined) return { missing, floor: undefined };
-  return { missing, floor: await floorAmong(chain, head, candidates.reverse()) };
+  if (missing !== undefined) return missing;
+  const fromSequence = tailSequence(head);
+  const isStored = new Uint8Array(head.sequence + 1 - fromSequence);
+  // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
+  const row = { fromSequence, throughSequence: head.sequence };
+  for await (const sequence of singleRecordsIn(objects, row)) isStored[sequence - fromSequence] = 1;
+  if (!isStored.includes(0)) return undefined;
+  for (const bundle of await listBundles(objects)) {
+    const end = bundle.throughSequence + 1 - fromSequence;
+    if (end > 0) isStored.fill(1, Math.max(0, bundle.fromSequence - fromSequence), end);
+  }
+  const at = isStored.lastIndexOf(0);
+  return at === -1 ? undefined : recordName(fromSequence + at);
 }
 
 function pieceNames(base: Base): string[] {
   return Array.from({ length: base.pieceCount }, (_, at) => pieceName(base, at));
 }
 
-/** Tells the objects that no listed cut needs. */
-async function needlessRule(
-  { objects }: Chain,
-  { spans: [span] }: Head,
-): Promise<(name: string, sequence: number) => boolean> {
-  if (span === undefined) return () => false;
-  try {
-    const first = await getRecord(objects, span.fromSequence);
-    const { bases } = await getObject(objects, first.layout, layoutCodec);
-    const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
-    return (name, sequence) =>
-      sequence < first.neededSequence && !named.has(name.replace(/\/\d+$/, ''));
-  } catch (error) {
-    if (!isKommanderError(error, 'BACKUP_CORRUPT')) throw error;
-    // Nobody knows what the first cut needs. It will be given up in time.
-    return () => false;
-  }
-}
-
-/** The cut that stood for the time `keep` ago. */
-async function floorAmong(
-  chain: Chain,
-  { spans }: Head,
-  sequences: readonly number[],
-): Promise<CutPlace | undefined> {
-  let old: BackupRecord | undefined;
-  for (let [low, high] = [0, sequences.length - 1]; low <= high; ) {
-    const middle = (low + high) >> 1;
-    const record = await getRecord(chain.objects, sequences[middle] ?? 0);
-    if (isOld(chain, record)) [old, low] = [record, middle + 1];
-    else high = middle - 1;
-  }
+/**
+ * The cut that stood for the time `keep` ago, which is the first one to keep.
+ *
+ * @returns undefined if no earlier cut is listed
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
+export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | undefined> {
+  const { spans } = head;
+  const fromSequence = spans[0]?.fromSequence ?? head.sequence;
+  const reader = new RecordReader(chain.objects);
+  const listed = { fromSequence, throughSequence: head.sequence };
+  const old = await reader.findLast(listed, (record) => isOld(chain, record));
   const cutSequence = old === undefined ? 0 : lastCutSequence(old);
-  const span = spans.findLast(({ fromSequence }) => fromSequence <= cutSequence);
+  const span = spans.findLast((each) => each.fromSequence <= cutSequence);
   const sequence = Math.min(cutSequence, span?.throughSequence ?? 0);
-  if (sequence <= (spans[0]?.fromSequence ?? 0)) return undefined;
-  const [first] = (await getRecord(chain.objects, sequence)).cuts;
+  if (sequence <= fromSequence) return undefined;
+  assert(sequence <= (spans.at(-1)?.throughSequence ?? 0), 'the newest cut is kept');
+  const [first] = (await unlessDamaged(reader.get(sequence)))?.cuts ?? [];
   return first && { sequence, timeMs: first.timeMs };
 }
 

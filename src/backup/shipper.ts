@@ -11,7 +11,7 @@ import type { Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { beginNeeded, draftRecord, hasEndedUpload, isBehind, isOwnHistory } from './records.ts';
-import { sweep, sweepIntervalMs } from './retention.ts';
+import { keepUp } from './upkeep.ts';
 
 export interface Shipped {
   /** The newest record; undefined until it is known to be of this cluster. */
@@ -146,7 +146,7 @@ async function write(shipping: Shipping, objects: Objects): Promise<void> {
   const chain = await loadChain({ origin, objects, keepMs: settings.keepMs }, () => wake(shipping));
   if (!(await tryTakeOver(shipping, chain))) return;
   shipping.chain = chain;
-  void keepSweeping(shipping, chain);
+  void keepUp(chain, (missing) => noteMissing(shipping, chain, missing));
   while (!signal.aborted) {
     if (cuts.waiting.length === 0 && chain.floor === undefined && !hasEndedUpload(chain)) {
       await sleep(shipping, cutIntervalMs);
@@ -186,26 +186,12 @@ async function tryTakeOver(shipping: Shipping, chain: Chain): Promise<boolean> {
   return false;
 }
 
-async function keepSweeping(shipping: Shipping, chain: Chain): Promise<void> {
-  const { origin, objects, keepMs } = chain;
-  const { signal } = objects;
-  // A sweep does not hold up the records, so its failures are only logged.
-  const sweeping = { ...objects, mayRepeat: (_: unknown, count: number) => count < 3 };
-  for (; !signal.aborted; await pause(origin.clock, sweepIntervalMs(keepMs), { signal })) {
-    if (chain.head === undefined) continue;
-    try {
-      const { missing, floor } = await sweep({ ...chain, objects: sweeping }, chain.head);
-      chain.floor ??= floor;
-      if (missing === undefined) continue;
-      origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
-      for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
-      chain.storedCut = undefined;
-      forgetKnown(shipping.cuts);
-    } catch (error) {
-      if (!signal.aborted)
-        origin.observe({ level: 'warn', name: 'backup-not-swept', fields: { error } });
-    }
-  }
+/** The newest cut cannot be restored, so the next one gets new bases. */
+function noteMissing(shipping: Shipping, chain: Chain, missing: string): void {
+  shipping.origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
+  for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
+  chain.storedCut = undefined;
+  forgetKnown(shipping.cuts);
 }
 
 /** Logs a failure when it begins, and not at every attempt. */

@@ -4,6 +4,7 @@
 // call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts and src/tools.ts,
 // which must not load the engines.
 
+export { backupSettings } from '../backup/options.ts';
 export { timeOf, understoodText } from '../backup/times.ts';
 export type {
   Heard,

@@ -78,6 +78,11 @@ export interface BackupOptions extends BackupAccess {
   /** How far back a restore can go: `'36h'`, `'30d'`, or milliseconds. Default: `'7d'`. */
   readonly keep?: string | number | undefined;
   /**
+   * The time between two cuts, from `'1s'` to `'10m'`. A longer one needs fewer requests, and a
+   * restore may lack that much more. Default: `'1s'`.
+   */
+  readonly interval?: string | number | undefined;
+  /**
    * How much log this node holds while the store is slow or away. Beyond that, the backup gets a
    * gap. Default: 1 GiB.
    */

@@ -383,12 +383,10 @@ test('a check finds any damaged object, and the shipper replaces what is missing
   await cluster.run(1_500);
   const { cutCount, problems } = await checkBackup({ from: store });
   assert.ok(cutCount >= 4 && problems.length === 0);
-  const [newest] = [...store.objects.keys()].sort();
   for (const [name, bytes] of store.objects) {
     const from = memoryStore(undefined, new Map(store.objects));
     from.objects.set(name, bytes.with(-1, (bytes.at(-1) ?? 0) ^ 1));
-    if (name === newest) await assert.rejects(checkBackup({ from }), { code: 'BACKUP_CORRUPT' });
-    else assert.match((await checkBackup({ from })).problems[0] ?? '', /checksum/, name);
+    assert.match((await checkBackup({ from })).problems[0] ?? '', /checksum/, name);
   }
   for (const name of store.objects.keys()) if (name.includes('-p1-')) store.objects.delete(name);
   await assert.rejects(textsAt(store), { code: 'BACKUP_CORRUPT' });

@@ -70,7 +70,8 @@ function decrypted(
   name: string,
   bytes: Buffer,
 ): Uint8Array {
-  if (bytes.byteLength < offsets.ciphertext + tagBytes && isEncrypted(bytes))
+  const isShort = bytes.byteLength < offsets.ciphertext + tagBytes;
+  if (isShort && magic.subarray(0, bytes.byteLength).equals(bytes.subarray(0, magic.byteLength)))
     throw damaged(name, 'is cut short');
   // To accept it would let whoever can write to the store choose what is restored.
   if (!isEncrypted(bytes))

@@ -10,6 +10,8 @@ import {
   type ServeOptions,
   serveOptionTable,
 } from '../../server/options/serve.ts';
+import { backupOf } from '../../server/serve/backup.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { badOption } from '../arguments.ts';
 import { addCommand, addOptions } from '../command.ts';
 import { demoOptionTable, readDemoOptions } from '../demo/options.ts';
@@ -69,6 +71,10 @@ export function addServeCommand(program: Command, entryFile: string): void {
       for (const further of nodes.slice(1)) await checkSecurity(further.options);
       const { importMachines } = await import('../../server/serve/services.ts');
       if (options.machines !== undefined) await importMachines(options.machines);
+      const backup = backupOf(options);
+      // As a start does, this makes no call of the store, which may be away.
+      if (backup !== undefined)
+        await (await import('../../offline/index.ts')).backupSettings(backup, systemClock);
       const verdict = { node: options.nodeId, valid: true };
       show(command, verdict, ({ node }) => `the settings of node ${node} are valid\n`);
       return;

@@ -10,6 +10,7 @@ const usualLagMsMax = 5_000;
 export interface ListingJson {
   readonly clusterId: string;
   readonly periods: readonly { readonly from: string; readonly until: string }[];
+  readonly damage?: string;
 }
 
 export interface CheckJson extends ListingJson {
@@ -18,20 +19,25 @@ export interface CheckJson extends ListingJson {
   readonly problems: readonly string[];
 }
 
-export function listingText({ clusterId, periods }: ListingJson): string {
+export function listingText({ clusterId, periods, damage }: ListingJson): string {
   const lines = periods.flatMap(({ from, until }, at) => {
     const gapMs = Date.parse(from) - Date.parse(periods[at - 1]?.until ?? '');
     const gap = gapMs >= 0 ? `  a gap of ${durationText(gapMs)}` : '  the clock was set back';
     return [...(at > 0 ? [gap] : []), from === until ? `  ${from}` : `  ${from} to ${until}`];
   });
   const times = periods.length > 0 ? 'these times' : 'no time';
-  return linesText([`the backup of cluster ${clusterId} can be restored to ${times}`, ...lines]);
+  return linesText([
+    `the backup of cluster ${clusterId} can be restored to ${times}`,
+    ...lines,
+    ...(damage ? [`later cuts are lost: ${damage}`] : []),
+  ]);
 }
 
 export function checkText(check: CheckJson): string {
   const { cutCount, damagedCount, problems } = check;
   const cuts = cutCount === 1 ? '1 cut' : `${cutCount} cuts`;
-  const verdict = problems.length === 0 ? 'all is sound' : `${damagedCount} cannot be restored`;
+  const loss = damagedCount > 0 ? `${damagedCount} cannot be restored` : 'an object is damaged';
+  const verdict = problems.length === 0 ? 'all is sound' : loss;
   return linesText([`checked ${cuts}: ${verdict}`, ...problems]) + listingText(check);
 }
 
@@ -51,7 +57,7 @@ export function cutText({ time, versions }: RestoreResult, memberCount: number):
 export function lagText({ time }: RestoreResult, atMs: number | undefined): string {
   const lagMs = (atMs ?? 0) - time.getTime();
   if (lagMs <= usualLagMsMax) return '';
-  return `the cut is ${durationText(lagMs)} before --at: either nothing was written in between, or the backup had stopped\n`;
+  return `the cut is ${durationText(lagMs)} before --at: nothing was written in between, or cuts are taken that seldom, or the backup had stopped\n`;
 }
 
 /** For the status of a node, whose JSON has `null` for what is unknown. */

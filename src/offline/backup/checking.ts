@@ -2,14 +2,14 @@
 // that any of its cuts needs, each once.
 
 import { type Base, gapMsMin, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
-import { getObject, getRecord, type Objects } from '../../backup/objects.ts';
-import { isKommanderError } from '../../base/errors.ts';
+import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
+import { RecordReader } from '../../backup/record-reader.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { entriesOf, fetchRecords, piecesOf } from './continuous-source.ts';
+import { entriesOf, piecesOf } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
-import { keptAlive, type OpenedBackup, openPlace, type Place } from './opening.ts';
+import { keptAlive, type OpenedBackup, openPlace, type Place, problemOf } from './opening.ts';
 import { singleSource } from './single-source.ts';
 import { checkSource } from './source.ts';
 
@@ -23,6 +23,8 @@ export interface Listing {
   readonly clusterId: string;
   /** Between them are the gaps. The last ends with the newest cut. */
   readonly periods: readonly Period[];
+  /** Present if the newest records are damaged, so that their cuts are not listed. */
+  readonly damage?: string;
 }
 
 /** The periods are those whose cuts were found sound. */
@@ -35,14 +37,19 @@ export interface Check extends Listing {
 
 const problemsMax = 20;
 
-/** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
+/**
+ * The times that the newest record lists.
+ * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
+ */
 export function listBackup(place: Place): Promise<Listing> {
   return keptAlive(async () => listingOf(await openPlace(place)));
 }
 
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
-  if (backup.kind === 'continuous')
-    return { clusterId: backup.head.clusterId, periods: joined(backup.head.spans) };
+  if (backup.kind === 'continuous') {
+    const { head, damage } = backup;
+    return { clusterId: head.clusterId, periods: joined(head.spans), ...(damage && { damage }) };
+  }
   const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
   const timeMs = timestampWallMs(timestamp);
   return { clusterId, periods: [{ fromMs: timeMs, untilMs: timeMs }] };
@@ -64,8 +71,11 @@ export function checkBackup(place: Place, onProgress?: (share: number) => void):
   return keptAlive(async () => {
     const backup = await openPlace(place);
     const listing = await listingOf(backup);
-    if (backup.kind === 'continuous')
-      return { ...listing, ...(await checkSpans(backup.objects, backup.head.spans, onProgress)) };
+    if (backup.kind === 'continuous') {
+      const check = await checkSpans(backup.objects, backup.head.spans, onProgress);
+      const problems = [listing.damage ?? [], check.problems].flat();
+      return { clusterId: listing.clusterId, ...check, problems };
+    }
     await checkSource(await singleSource(await openBackup(backup.directory)));
     return { ...listing, cutCount: 1, damagedCount: 0, problems: [] };
   });
@@ -84,6 +94,7 @@ interface Reading {
   readonly bases: Map<string, boolean>;
 }
 
+/** Reads all that the cuts of these spans need, and tells which of them can be restored. */
 export async function checkSpans(
   objects: Objects,
   spans: readonly Span[],
@@ -98,11 +109,12 @@ export async function checkSpans(
     bases: new Map(),
   };
   const [firstSequence, lastSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
-  const first = await getRecord(objects, firstSequence ?? 1).catch(() => undefined);
+  const reader = new RecordReader(objects);
+  const first = await unlessDamaged(reader.get(firstSequence ?? 1));
   const fromSequence = first?.neededSequence ?? firstSequence ?? 1;
   const periods: { readonly span: Span; readonly fromMs: number; untilMs: number }[] = [];
   let [cutCount, damagedCount, sequence, isBroken] = [0, 0, fromSequence - 1, false];
-  for (const fetched of fetchRecords(objects, fromSequence, lastSequence ?? 0)) {
+  for (const fetched of reader.each({ fromSequence, throughSequence: lastSequence ?? 0 })) {
     sequence += 1;
     onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
     const record = await noting(reading, async () => {
@@ -174,8 +186,10 @@ async function noting<Value>(
   try {
     return await read();
   } catch (error) {
-    if (!isKommanderError(error, 'BACKUP_CORRUPT')) throw error;
-    if (problems.length < problemsMax) problems.push(String(error.details.reason));
+    if (!isDamage(error)) throw error;
+    // All records of a damaged bundle have the same problem.
+    const problem = problemOf(error);
+    if (problems.length < problemsMax && !problems.includes(problem)) problems.push(problem);
     return undefined;
   }
 }

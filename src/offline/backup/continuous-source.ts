@@ -12,7 +12,8 @@ import {
   recordName,
   type Span,
 } from '../../backup/format.ts';
-import { damagedObject, getObject, getRecord, type Objects } from '../../backup/objects.ts';
+import { damagedObject, getObject, type Objects } from '../../backup/objects.ts';
+import { awaitedLater, RecordReader } from '../../backup/record-reader.ts';
 import { spanAt } from '../../backup/spans.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';
 import { bytesOf } from '../../node/shared/formats/backup.ts';
@@ -20,9 +21,7 @@ import { cutOrigin } from '../../node/shared/formats/genesis-record.ts';
 import type { Entry } from '../../raft/types.ts';
 import { type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
 
-/** Records that are fetched at a time. */
-const fetchesMax = 8;
-
+/** A cut, and the record that has it. */
 export interface FoundCut {
   readonly record: BackupRecord;
   readonly cut: RecordedCut;
@@ -31,6 +30,7 @@ export interface FoundCut {
 /**
  * The last cut up to a time.
  * @throws INVALID_OPTION the time is before the first cut, or within a gap
+ * @throws BACKUP_CORRUPT the record that may have the cut is damaged
  */
 export async function findCut(
   objects: Objects,
@@ -40,18 +40,27 @@ export async function findCut(
   const span = timeMs === undefined ? spans.at(-1) : spanAt(spans, timeMs);
   if (span === undefined) throw notRestorable(spans, timeMs ?? 0);
   const wantedMs = Math.min(timeMs ?? Infinity, span.throughMs);
-  let [low, high] = [span.fromSequence, span.throughSequence];
-  if (wantedMs === span.throughMs) low = high;
-  while (low < high) {
-    const middle = Math.floor((low + high) / 2);
-    if ((await getRecord(objects, middle)).timeMs < wantedMs) low = middle + 1;
-    else high = middle;
+  const reader = new RecordReader(objects);
+  const isEarlier = ({ timeMs }: { readonly timeMs: number }): boolean => timeMs <= wantedMs;
+  // The `timeMs` of a record is that of its last cut.
+  const before =
+    wantedMs === span.throughMs
+      ? await reader.get(span.throughSequence)
+      : await reader.findLast(span, isEarlier);
+  let record = before;
+  if (record?.timeMs !== wantedMs && wantedMs < span.throughMs) {
+    // The next record ends after the time, but may begin before it.
+    const next = await reader.get(
+      before === undefined
+        ? span.fromSequence
+        : Math.min(before.sequence + 1, span.throughSequence),
+    );
+    if (next.cuts.some(isEarlier)) record = next;
   }
-  const isEarlier = (cut: RecordedCut): boolean => cut.timeMs <= wantedMs;
-  let record = await getRecord(objects, low);
-  if (!record.cuts.some(isEarlier)) record = await getRecord(objects, record.previousSequence);
-  const cut = record.cuts.findLast(isEarlier);
-  if (cut === undefined) throw damagedObject(objects, recordName(low), 'lacks a listed cut');
+  if (record?.cuts.length === 0) record = await reader.get(record.previousSequence);
+  const cut = record?.cuts.findLast(isEarlier);
+  if (record === undefined || cut === undefined)
+    throw damagedObject(objects, recordName(span.fromSequence), 'lacks a listed cut');
   return { record, cut };
 }
 
@@ -64,7 +73,7 @@ function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
   return invalidOption('at', `is ${shown(timeMs)}, ${where} of the backup; choose ${nearest}`);
 }
 
-/** @param onProgress hears the share that is read */
+/** All partitions at a cut. @param onProgress hears the share that is read */
 export async function continuousSource(
   objects: Objects,
   found: FoundCut,
@@ -162,8 +171,9 @@ async function* tailsOf(
   const copies = new Map(given.copies.map((each) => [each.base.partitionId, each]));
   const tails = last.tails.filter(({ partitionId }) => copies.has(partitionId));
   const firsts = new Map(tails.map((tail) => [tail.partitionId, tail.fromSequence]));
-  const firstSequence = [...firsts.values()].reduce((a, b) => Math.min(a, b), Infinity);
-  for (const fetched of fetchRecords(objects, firstSequence, last.sequence)) {
+  const fromSequence = [...firsts.values()].reduce((a, b) => Math.min(a, b), Infinity);
+  const row = { fromSequence, throughSequence: last.sequence };
+  for (const fetched of new RecordReader(objects).each(row)) {
     const { sequence, logs } = await fetched;
     for (const { partitionId, runs } of logs) {
       const { base, copy } = copies.get(partitionId) ?? {};
@@ -182,24 +192,4 @@ export function entriesOf(runs: Uint8Array, sequence: number): AsyncIterable<rea
     yield runs;
   }
   return runsIn(bytesOf(whole()), recordName(sequence));
-}
-
-/** Records in order, of which the next few are always under way. Both bounds are inclusive. */
-export function* fetchRecords(
-  objects: Objects,
-  fromSequence: number,
-  throughSequence: number,
-): Generator<Promise<BackupRecord>, undefined> {
-  const fetching: Promise<BackupRecord>[] = [];
-  for (let sequence = fromSequence; sequence <= throughSequence; sequence++) {
-    fetching.push(awaitedLater(getRecord(objects, sequence)));
-    if (fetching.length === fetchesMax) yield* fetching.splice(0, 1);
-  }
-  yield* fetching;
-}
-
-/** A failure reaches whoever awaits the promise, and is dropped if the reading ends before. */
-function awaitedLater<Value>(promise: Promise<Value>): Promise<Value> {
-  promise.catch(() => {});
-  return promise;
 }

@@ -4,10 +4,11 @@
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, type Objects } from '../../backup/objects.ts';
+import { RecordReader } from '../../backup/record-reader.ts';
 import { corruptBackup } from '../../node/shared/formats/backup.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import { entriesOf, type FoundCut, fetchRecords, findCut, sourceOf } from './continuous-source.ts';
+import { entriesOf, type FoundCut, findCut, sourceOf } from './continuous-source.ts';
 import { type Content, checkedContents, type SourceCopy } from './source.ts';
 
 export type HistoryContent =
@@ -41,9 +42,10 @@ export async function* historyContents(
 ): AsyncGenerator<HistoryContent, undefined> {
   const { objects, spans, last } = history;
   const followed = new Map<PartitionId, Followed>();
-  const firstSequence = await sequenceAt(history, wanted.sinceMs);
+  const fromSequence = await sequenceAt(history, wanted.sinceMs);
   let known: { readonly name: string; readonly layout: Layout } | undefined;
-  for (const fetched of fetchRecords(objects, firstSequence, last.record.sequence)) {
+  const row = { fromSequence, throughSequence: last.record.sequence };
+  for (const fetched of new RecordReader(objects).each(row)) {
     const record = await fetched;
     const { sequence, layout: name } = record;
     if (known?.name !== name) {

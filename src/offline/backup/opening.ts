@@ -1,15 +1,16 @@
 // Opens the backup at a location, which may be a single backup or a continuous one. The code of
 // continuous backups is loaded with this file.
 
-import { existsSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BackupRecord } from '../../backup/format.ts';
-import { newestRecord, type Objects } from '../../backup/objects.ts';
+import { isDenial, newestSound, type Objects, storeFailed } from '../../backup/objects.ts';
 import { locationRule } from '../../backup/options.ts';
 import { openStore } from '../../backup/stores/open.ts';
 import { timeOf } from '../../backup/times.ts';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { type OptionTable, settingsOf } from '../../base/option-table.ts';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import {
   accessOptionTable,
   type BackupAccess,
@@ -30,7 +31,14 @@ export interface Place extends BackupAccess {
 
 export type OpenedBackup =
   | { readonly kind: 'single'; readonly directory: string }
-  | { readonly kind: 'continuous'; readonly objects: Objects; readonly head: BackupRecord };
+  | {
+      readonly kind: 'continuous';
+      readonly objects: Objects;
+      /** The newest record that can be read. */
+      readonly head: BackupRecord;
+      /** What is wrong with the newest record, if that is not `head`. */
+      readonly damage: string | undefined;
+    };
 
 const placeOptionTable: OptionTable<Place> = { from: locationRule, ...accessOptionTable };
 
@@ -39,8 +47,8 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(placeOptionTable, place);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
-  if (isPath && !['records', 'states'].some((name) => existsSync(join(location, name)))) {
-    if (!location.endsWith('.draft') && !existsSync(join(location, manifestName)))
+  if (isPath && !['records', 'states'].some((name) => hasFile(location, name))) {
+    if (!location.endsWith('.draft') && !hasFile(location, manifestName))
       throw noBackup(opened.title, `${manifestName} does not exist, nor any cut`);
     if (access.key !== undefined)
       throw invalidOption('key', 'is given, but a single backup is not encrypted; omit it');
@@ -52,12 +60,35 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
     timeoutMs: Number(access.timeoutMs),
     signal: new AbortController().signal,
     // A wrong key or a missing bucket is told at once.
-    mayRepeat: ({ details }, count) => details.status === undefined && count < attemptsMax,
+    mayRepeat: ({ details, cause }, count) =>
+      details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
-  const head = await newestRecord(objects);
-  if (head === undefined) throw noBackup(opened.title, 'no cut was stored there');
+  const newest = await newestSound(objects);
+  if (newest === undefined) throw noBackup(opened.title, 'no cut was stored there');
+  const {
+    record: head,
+    damaged: [damaged],
+  } = newest;
+  if (head.spans.length === 0 && damaged !== undefined) throw damaged.error;
   if (head.spans.length === 0) throw noBackup(opened.title, 'its first snapshots are incomplete');
-  return { kind: 'continuous', objects, head };
+  return { kind: 'continuous', objects, head, damage: damaged && problemOf(damaged.error) };
+}
+
+/** What is wrong with an object, for an error that passes `isDamage`. */
+export function problemOf(error: KommanderError): string {
+  const { reason } = error.details as { readonly reason?: string };
+  return error.code === 'BACKUP_CORRUPT' && reason !== undefined ? reason : error.message;
+}
+
+/** @throws BACKUP_STORE_FAILED the directory cannot be read, and may well have a backup */
+function hasFile(directory: string, name: string): boolean {
+  try {
+    statSync(join(directory, name));
+    return true;
+  } catch (cause) {
+    if (['ENOENT', 'ENOTDIR'].includes(errorCodeOf(cause) ?? '')) return false;
+    throw storeFailed({ title: directory }, messageOf(cause), cause);
+  }
 }
 
 function noBackup(title: string, reason: string): KommanderError {
@@ -84,7 +115,14 @@ export async function openSource(
     if (at === undefined) return checkedSingle(backup.directory, onProgress);
     throw invalidOption('at', 'has no effect on a single backup, which has one time; leave it out');
   }
-  const { objects, head } = backup;
+  const { objects, head, damage } = backup;
+  const untilMs = head.spans.at(-1)?.untilMs ?? 0;
+  // Only the operator can decide to do without the writes of the damaged records.
+  if (damage !== undefined && (atMs ?? Infinity) > untilMs)
+    throw new KommanderError(
+      `the newest cuts of the backup in ${objects.title} are lost: ${damage}; restore the last sound one, with --at ${new Date(untilMs).toISOString()}`,
+      { code: 'BACKUP_CORRUPT', details: { reason: damage } },
+    );
   const last = await findCut(objects, head.spans, atMs);
   const source = await continuousSource(objects, last, onProgress);
   return { source, timeMs: last.cut.timeMs, history: { objects, spans: head.spans, last } };

@@ -200,6 +200,11 @@ export const serveOptionTable = {
     help: 'how far back the continuous backup can be restored',
     otherwise: '7d',
   },
+  backupInterval: {
+    value: duration('seconds', 1, 600),
+    help: 'time between two cuts of the continuous backup; a longer one needs fewer requests',
+    otherwise: '1s',
+  },
   backupHeldBytesMax: {
     value: byteCount(1_024, 2 ** 40),
     help: 'log that this node holds while the store of the backup is away',
@@ -471,7 +476,7 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
       '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
     throw badOptions([{ name: 'partitionsMin', problem }], help);
   }
-  for (const name of ['backupKeep', 'backupHeldBytesMax'] as const) {
+  for (const name of ['backupKeep', 'backupInterval', 'backupHeldBytesMax'] as const) {
     if (options[name] === undefined || options.backupTo !== undefined) continue;
     const problem = `${flagOf(name)} has no effect without --backup-to`;
     throw badOptions([{ name, problem }], help);

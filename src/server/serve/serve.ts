@@ -22,9 +22,9 @@ import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '..
 import { memoryWal } from '../../wal/memory.ts';
 import { openServerApi, openServicesApi } from '../api.ts';
 import { openKeyStore } from '../keys/opening.ts';
-import { backupAccessOf } from '../options/backup.ts';
 import { clusterOptionsOf } from '../options/cluster.ts';
 import type { OptionSources, ServeOptions, WalName } from '../options/serve.ts';
+import { backupOf } from './backup.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
@@ -163,12 +163,6 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
     snapshotsFrom: options.snapshotsFrom,
     ...(options.wal === 'memory' ? {} : { data: directoryOf(options) }),
   };
-}
-
-function backupOf(options: ServeOptions): NodeOptions['backup'] {
-  const { backupTo: to, backupKeep, backupHeldBytesMax: heldBytesMax } = options;
-  if (to === undefined) return undefined;
-  return { to, keep: backupKeep && 1_000 * backupKeep, heldBytesMax, ...backupAccessOf(options) };
 }
 
 function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {

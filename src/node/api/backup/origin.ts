@@ -3,7 +3,7 @@
 
 import type { HeldBase, Origin, WantedBase } from '../../../backup/origin.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import { poll } from '../../peers/index.ts';
+import { isAvailable, poll } from '../../peers/index.ts';
 import { partitionOf } from '../../replica/index.ts';
 import {
   clusterIdOf,
@@ -31,6 +31,7 @@ export function originOf(api: Api): Origin {
       const timestamp = time.hybrid.now();
       return { index: applying.lastApplied, term: raft.currentTerm, timestamp, gaps };
     },
+    mayMerge: () => isAvailable(api.peers, 'backups'),
     async takeCut(known, signal) {
       const peer = memberWithoutCuts(api);
       if (peer === undefined) return await takeCut({ api, signal }, known);

@@ -1,0 +1,81 @@
+// A bundle is one object that holds a row of records, each byte for byte as it was written
+// (docs/internals/backups.md#merging). Its name tells which records it has, so a listing is the
+// only index that a reader needs.
+
+import { assert } from '../base/assert.ts';
+import { block, type Codec, list } from '../base/codec.ts';
+import { digitsOf, recordName, recordsPrefix, sequenceIn } from './format.ts';
+import { damagedObject, getObject, namesIn, type Objects } from './objects.ts';
+
+/** A row of records. Both bounds are inclusive. */
+export interface Row {
+  readonly fromSequence: number;
+  readonly throughSequence: number;
+}
+
+/** What the name of a bundle says. */
+export interface Bundle extends Row {
+  readonly name: string;
+  /** The size of its records before compression. */
+  readonly byteLength: number;
+}
+
+/** The most records in one bundle. */
+export const bundleRecordsMax = 4_096;
+/** The encoded records, by ascending sequence. */
+export const bundleCodec: Codec<readonly Uint8Array[]> = list(block, bundleRecordsMax);
+
+const bundlesPrefix = 'merged/';
+
+/** Names a bundle. The same records give the same name, whichever shipper merges them. */
+export function bundleOf({ fromSequence, throughSequence }: Row, byteLength: number): Bundle {
+  const count = countOf({ fromSequence, throughSequence });
+  assert(count > 0, 'a bundle has a record');
+  assert(count <= bundleRecordsMax, 'a bundle can be read again');
+  const name = `${bundlesPrefix}${digitsOf(fromSequence)}-${digitsOf(throughSequence)}-${byteLength}`;
+  return { name, fromSequence, throughSequence, byteLength };
+}
+
+/** The bundles in the store, by ascending first record. They may overlap. */
+export async function listBundles(objects: Objects): Promise<Bundle[]> {
+  const bundles: Bundle[] = [];
+  for await (const name of namesIn(objects, bundlesPrefix)) {
+    const [, from, through, bytes] = /^merged\/(\d{12})-(\d{12})-(\d{1,9})$/.exec(name) ?? [];
+    const row = { fromSequence: Number(from), throughSequence: Number(through) };
+    if (countOf(row) > 0 && countOf(row) <= bundleRecordsMax)
+      bundles.push({ ...row, name, byteLength: Number(bytes) });
+  }
+  return bundles;
+}
+
+/** The encoded records of a bundle. @throws as `getObject` */
+export async function getBundle(objects: Objects, bundle: Bundle): Promise<readonly Uint8Array[]> {
+  const records = await getObject(objects, bundle.name, bundleCodec);
+  if (records.length !== countOf(bundle))
+    throw damagedObject(objects, bundle.name, `has ${records.length} records`);
+  return records;
+}
+
+/** The records of a row that are objects of their own, from the newest down. */
+export async function* singleRecordsIn(
+  objects: Objects,
+  { fromSequence, throughSequence }: Row,
+): AsyncGenerator<number, undefined> {
+  const after = recordName(throughSequence + 1);
+  for await (const name of namesIn(objects, recordsPrefix, { after })) {
+    const sequence = sequenceIn(name);
+    if (sequence === undefined) continue;
+    if (sequence < fromSequence) return;
+    yield sequence;
+  }
+}
+
+/** The number of records in a row. */
+export function countOf({ fromSequence, throughSequence }: Row): number {
+  return throughSequence + 1 - fromSequence;
+}
+
+/** Whether a row has this record. */
+export function hasRecord({ fromSequence, throughSequence }: Row, sequence: number): boolean {
+  return fromSequence <= sequence && sequence <= throughSequence;
+}

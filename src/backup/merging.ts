@@ -1,0 +1,240 @@
+// Merges old records into bundles, and small bundles into large ones, so that a restore reads few
+// objects (docs/internals/backups.md#merging). Every step leaves each record in at least one
+// object: a bundle is stored first, and what it replaces is deleted in a later pass, after the
+// bundle has been read back. Nothing but the store's content is needed to carry on after a crash.
+
+import { assert } from '../base/assert.ts';
+import {
+  type Bundle,
+  bundleCodec,
+  bundleOf,
+  bundleRecordsMax,
+  countOf,
+  getBundle,
+  hasRecord,
+  listBundles,
+  type Row,
+  singleRecordsIn,
+} from './bundles.ts';
+import { type BackupRecord, recordName } from './format.ts';
+import { deleteObjects, type Objects, putObject, unlessDamaged } from './objects.ts';
+import { fetchedAhead, RecordReader } from './record-reader.ts';
+
+/** Tests lower these. */
+export const mergeLimits = {
+  /** Records are merged in aligned blocks of this many, and then again in wide blocks. */
+  blockRecords: 128,
+  wideBlockRecords: bundleRecordsMax as number,
+  /** A bundle with several records has at most this many bytes before compression. */
+  bytesMax: 16_777_216,
+  /** If fewer records fill a bundle, they are so large that copying the rest is not worthwhile. */
+  recordsMin: 16,
+  /** Blocks in one pass. It spreads the work on a backup that was never merged. */
+  blocksMax: 64,
+  /**
+   * What a bundle replaces stays this long. A record's number is free again once the record is
+   * deleted, and by then a deposed shipper has looked at the store and stopped.
+   */
+  graceMs: 60_000,
+};
+assert(mergeLimits.wideBlockRecords % mergeLimits.blockRecords === 0, 'the blocks are aligned');
+
+/** The newest record describes the backup, and the one before it stands in if that is damaged. */
+const unmergedCount = 2;
+
+/** What a shipper remembers from one pass to the next. It only saves requests. */
+export interface Merging {
+  readonly objects: Objects;
+  /** The last record that it has merged or decided to leave. */
+  throughSequence: number;
+  /** The same for wide blocks. Invariant: not above `throughSequence`. */
+  wideThroughSequence: number;
+  /**
+   * When each bundle was first seen, on the monotonic clock, by its name. It is `cleared` once
+   * what it replaces has been deleted.
+   */
+  readonly bundles: Map<string, number | 'cleared'>;
+}
+
+/** The state of a shipper that has merged nothing yet. */
+export function newMerging(objects: Objects): Merging {
+  return { objects, throughSequence: 0, wideThroughSequence: 0, bundles: new Map() };
+}
+
+/**
+ * Makes one pass. It makes no request if there is nothing to do.
+ *
+ * @returns the last record that it has found to be missing or damaged
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
+export async function merge(merging: Merging, head: BackupRecord): Promise<number | undefined> {
+  const { objects } = merging;
+  const lastSequence = blockEndUpTo(head.sequence - unmergedCount, mergeLimits.blockRecords);
+  const isCleared = [...merging.bundles.values()].every((state) => state === 'cleared');
+  if (isCleared && lastSequence <= merging.throughSequence) return undefined;
+  const bundles = await listBundles(objects);
+  await clearSources(merging, bundles, head);
+  const kept = bundles.filter(({ name }) => merging.bundles.has(name));
+  const pass: Pass = { merging, reader: new RecordReader(objects, kept), bundles: kept, lost: [] };
+  await mergeBlocks(pass, head, lastSequence);
+  const [lostSequence] = pass.lost.slice(-1);
+  await mergeWideBlocks({ ...pass, reader: new RecordReader(objects, kept) });
+  return lostSequence;
+}
+
+interface Pass {
+  readonly merging: Merging;
+  readonly reader: RecordReader;
+  /** Those in the store, including the ones that this pass has made. */
+  readonly bundles: Bundle[];
+  /** The records that could not be read. */
+  readonly lost: number[];
+}
+
+/** The last multiple of `size` up to `sequence`, where a block ends. */
+function blockEndUpTo(sequence: number, size: number): number {
+  return Math.floor(sequence / size) * size;
+}
+
+/** Deletes the records and the bundles that an older, wider bundle has replaced. */
+async function clearSources(
+  { objects, bundles: states }: Merging,
+  bundles: readonly Bundle[],
+  head: BackupRecord,
+): Promise<void> {
+  const nowMs = objects.clock.monotonicMs();
+  const names = new Set(bundles.map(({ name }) => name));
+  for (const name of states.keys()) if (!names.has(name)) states.delete(name);
+  for (const name of names) if (!states.has(name)) states.set(name, nowMs);
+  const due = bundles.filter(({ name, throughSequence }) => {
+    const seenMs = states.get(name);
+    // A bundle beyond the head is that of a later shipper.
+    if (throughSequence > head.sequence - unmergedCount) return false;
+    return typeof seenMs === 'number' && nowMs - seenMs >= mergeLimits.graceMs;
+  });
+  if (due.length === 0) return;
+  const singles = await singlesWithin(objects, due);
+  for (const bundle of due.sort((a, b) => countOf(b) - countOf(a))) {
+    if (!states.has(bundle.name)) continue;
+    const records = [...singles].filter((sequence) => hasRecord(bundle, sequence));
+    const narrower = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
+    const sources = [...records.map(recordName), ...narrower.map(({ name }) => name)];
+    if (sources.length > 0 && (await unlessDamaged(getBundle(objects, bundle))) !== undefined) {
+      await deleteObjects(objects, sources);
+      for (const sequence of records) singles.delete(sequence);
+      for (const { name } of narrower) states.delete(name);
+    }
+    states.set(bundle.name, 'cleared');
+  }
+}
+
+/** The records in these bundles that are still objects of their own. */
+async function singlesWithin(objects: Objects, bundles: readonly Bundle[]): Promise<Set<number>> {
+  const fromSequence = bundles.reduce((min, each) => Math.min(min, each.fromSequence), Infinity);
+  const throughSequence = bundles.reduce((max, each) => Math.max(max, each.throughSequence), 0);
+  const singles = new Set<number>();
+  for await (const sequence of singleRecordsIn(objects, { fromSequence, throughSequence }))
+    if (bundles.some((bundle) => hasRecord(bundle, sequence))) singles.add(sequence);
+  return singles;
+}
+
+/** It must have more records, so that two bundles never replace each other. */
+function replaces(bundle: Row, other: Row): boolean {
+  const hasAll = hasRecord(bundle, other.fromSequence) && hasRecord(bundle, other.throughSequence);
+  return hasAll && countOf(bundle) > countOf(other);
+}
+
+/** Merges the complete blocks after the last bundle. */
+async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number): Promise<void> {
+  const { merging, reader, bundles } = pass;
+  const { blockRecords, blocksMax } = mergeLimits;
+  let doneSequence = bundles.reduce(
+    (max, { throughSequence }) => Math.max(max, throughSequence),
+    merging.throughSequence,
+  );
+  const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
+  if (doneSequence + 1 < firstSequence) {
+    // Retention deletes what the first cut does not need.
+    const first = await unlessDamaged(reader.get(firstSequence));
+    doneSequence = Math.max(doneSequence, (first?.neededSequence ?? firstSequence) - 1);
+  }
+  merging.throughSequence = doneSequence;
+  for (let count = 0; count < blocksMax && merging.throughSequence < lastSequence; count++) {
+    const fromSequence = merging.throughSequence + 1;
+    const throughSequence = blockEndUpTo(merging.throughSequence, blockRecords) + blockRecords;
+    assert(throughSequence <= head.sequence - unmergedCount, 'the newest records stay single');
+    await mergeRow(pass, { fromSequence, throughSequence });
+    merging.throughSequence = throughSequence;
+  }
+}
+
+/** Joins neighbouring bundles in each wide block whose records have all had their turn. */
+async function mergeWideBlocks(pass: Pass): Promise<void> {
+  const { merging } = pass;
+  const { wideBlockRecords: size, bytesMax } = mergeLimits;
+  const lastSequence = blockEndUpTo(merging.throughSequence, size);
+  if (lastSequence <= merging.wideThroughSequence) return;
+  const candidates = pass.bundles
+    .filter(({ fromSequence }) => fromSequence > merging.wideThroughSequence)
+    .filter(({ throughSequence }) => throughSequence <= lastSequence)
+    .sort((a, b) => a.fromSequence - b.fromSequence || b.throughSequence - a.throughSequence);
+  const groups: { row: Row; byteLength: number; count: number }[] = [];
+  for (const bundle of candidates) {
+    const { fromSequence, throughSequence, byteLength } = bundle;
+    const last = groups.at(-1);
+    if (last !== undefined && throughSequence <= last.row.throughSequence) continue;
+    const isNext = last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
+    if (isNext && last.byteLength + byteLength <= bytesMax) {
+      last.row = { fromSequence: last.row.fromSequence, throughSequence };
+      last.byteLength += byteLength;
+      last.count += 1;
+    } else groups.push({ row: bundle, byteLength, count: 1 });
+  }
+  for (const { row, count } of groups) if (count > 1) await mergeRow(pass, row);
+  merging.wideThroughSequence = lastSequence;
+}
+
+/** Stores a row as one bundle, or as several if it is large or a record is lost. */
+async function mergeRow(pass: Pass, row: Row): Promise<void> {
+  const { bytesMax, recordsMin } = mergeLimits;
+  let records: Uint8Array[] = [];
+  let byteLength = 0;
+  /** The last record that was read. */
+  let sequence = row.fromSequence - 1;
+  const store = async (): Promise<void> => {
+    if (records.length === 0) return;
+    const gathered = { fromSequence: sequence + 1 - records.length, throughSequence: sequence };
+    await putBundle(pass, bundleOf(gathered, byteLength), records);
+    [records, byteLength] = [[], 0];
+  };
+  for (const fetched of fetchedAhead(row, (each) => unlessDamaged(pass.reader.encoded(each)))) {
+    const bytes = await fetched;
+    if (bytes === undefined) {
+      await store();
+      pass.lost.push(sequence + 1);
+    } else {
+      if (records.length > 0 && byteLength + bytes.byteLength > bytesMax) {
+        const areLarge = records.length < recordsMin;
+        await store();
+        if (areLarge) return;
+      }
+      records.push(bytes);
+      byteLength += bytes.byteLength;
+    }
+    sequence += 1;
+  }
+  await store();
+}
+
+async function putBundle(
+  { merging: { objects, bundles: states }, bundles }: Pass,
+  bundle: Bundle,
+  records: readonly Uint8Array[],
+): Promise<void> {
+  assert(records.length === countOf(bundle), 'a bundle has all records of its name');
+  if (states.has(bundle.name)) return;
+  // If the name is taken, another shipper has merged the same records.
+  await putObject(objects, bundle.name, bundleCodec, records);
+  states.set(bundle.name, objects.clock.monotonicMs());
+  bundles.push(bundle);
+}

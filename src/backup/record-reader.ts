@@ -1,0 +1,144 @@
+// Reads records by their numbers, wherever they are: in a bundle, or in an object of their own. A
+// shipper may merge them meanwhile. It deletes an object only after it has stored a bundle with the
+// same records, so a reader that misses a record finds it in a new listing.
+
+import { assert } from '../base/assert.ts';
+import { MalformedBytesError } from '../base/bytes.ts';
+import { type Codec, decode } from '../base/codec.ts';
+import { type Bundle, countOf, getBundle, hasRecord, listBundles, type Row } from './bundles.ts';
+import { type BackupRecord, recordCodec, recordName } from './format.ts';
+import { damagedObject, getObject, isDamage, type Objects, unlessDamaged } from './objects.ts';
+
+/** Records that are fetched at a time. */
+const fetchesMax = 8;
+/** Bundles that stay in memory. */
+const keptBundlesMax = 2;
+/** A record is moved at most twice, so that more listings would not find it either. */
+const listingsMax = 4;
+
+const wholeContent: Codec<Uint8Array> = {
+  write: () => assert(false, 'records are written with their own codec'),
+  read: (reader) => reader.view(reader.remaining),
+};
+
+/** Serves one piece of work, such as a restore: it remembers the bundles that it has listed. */
+export class RecordReader {
+  readonly #objects: Objects;
+  #listing: Promise<readonly Bundle[]> | undefined;
+  /** By name, the one that was fetched first at the front. */
+  readonly #kept = new Map<string, Promise<readonly Uint8Array[]>>();
+
+  /** @param bundles a listing that the caller has just made */
+  constructor(objects: Objects, bundles?: readonly Bundle[]) {
+    this.#objects = objects;
+    this.#listing = bundles && Promise.resolve(bundles);
+  }
+
+  /** @throws BACKUP_CORRUPT it is missing or damaged; BACKUP_STORE_FAILED, ABORTED */
+  async get(sequence: number): Promise<BackupRecord> {
+    const bytes = await this.encoded(sequence);
+    try {
+      const record = decode(recordCodec, bytes);
+      if (record.sequence === sequence) return record;
+      throw new MalformedBytesError(`it has the number ${record.sequence}`);
+    } catch (error) {
+      if (!(error instanceof MalformedBytesError)) throw error;
+      throw damagedObject(this.#objects, recordName(sequence), `cannot be read: ${error.message}`);
+    }
+  }
+
+  /** A record as it was written. @throws as `get` */
+  async encoded(sequence: number): Promise<Uint8Array> {
+    assert(sequence > 0, 'records are numbered from 1');
+    let damage: unknown;
+    const tried = new Set<string>();
+    const note = (error: unknown): undefined => {
+      if (!isDamage(error)) throw error;
+      damage ??= error;
+    };
+    for (let count = 1; count <= listingsMax; count++) {
+      this.#listing ??= listBundles(this.#objects);
+      const listing = this.#listing;
+      // The widest bundle counts. Once a record is merged and deleted, a deposed shipper may write
+      // another under its name.
+      const bundles = (await listing)
+        .filter((bundle) => hasRecord(bundle, sequence) && !tried.has(bundle.name))
+        .sort((a, b) => countOf(b) - countOf(a));
+      for (const bundle of bundles) {
+        tried.add(bundle.name);
+        const bytes = (await this.#recordsOf(bundle).catch(note))?.[sequence - bundle.fromSequence];
+        if (bytes !== undefined) return bytes;
+      }
+      if (count === 1) {
+        const name = recordName(sequence);
+        const bytes = await getObject(this.#objects, name, wholeContent).catch(note);
+        if (bytes !== undefined) return bytes;
+      } else if (bundles.length === 0 && count > 2) break;
+      // A listing that another fetch has begun may be older than the miss, hence a third round.
+      if (this.#listing === listing) this.#listing = undefined;
+    }
+    throw damage;
+  }
+
+  /** The records of a row in order, of which the next few are always under way. */
+  each(row: Row): Generator<Promise<BackupRecord>, undefined> {
+    return fetchedAhead(row, (sequence) => this.get(sequence));
+  }
+
+  /**
+   * Finds the last record of a row that passes a test, by bisection. Records that cannot be read
+   * are passed over, so that damage does not hide the others.
+   *
+   * @param passes holds for the records up to some point, and for none after it
+   */
+  async findLast(
+    row: Row,
+    passes: (record: BackupRecord) => boolean,
+  ): Promise<BackupRecord | undefined> {
+    let found: BackupRecord | undefined;
+    for (let { fromSequence: low, throughSequence: high } = row; low <= high; ) {
+      const middle = Math.floor((low + high) / 2);
+      const record = await this.#soundAmong({ fromSequence: middle, throughSequence: high });
+      if (record === undefined) high = middle - 1;
+      else if (passes(record)) [found, low] = [record, record.sequence + 1];
+      else high = record.sequence - 1;
+    }
+    return found;
+  }
+
+  /** An early record that can be read. The steps double, since thousands may be lost together. */
+  async #soundAmong({ fromSequence, throughSequence }: Row): Promise<BackupRecord | undefined> {
+    for (let offset = 0; ; offset = 2 * offset + 1) {
+      const sequence = Math.min(fromSequence + offset, throughSequence);
+      const record = await unlessDamaged(this.get(sequence));
+      if (record !== undefined || sequence === throughSequence) return record;
+    }
+  }
+
+  #recordsOf(bundle: Bundle): Promise<readonly Uint8Array[]> {
+    const records = this.#kept.get(bundle.name) ?? getBundle(this.#objects, bundle);
+    this.#kept.set(bundle.name, records);
+    for (const name of this.#kept.keys())
+      if (this.#kept.size > keptBundlesMax) this.#kept.delete(name);
+    return records;
+  }
+}
+
+/** Calls `fetch` for each record of a row, a few ahead of the one that is given. */
+export function* fetchedAhead<Value>(
+  { fromSequence, throughSequence }: Row,
+  fetch: (sequence: number) => Promise<Value>,
+): Generator<Promise<Value>, undefined> {
+  const fetching: Promise<Value>[] = [];
+  for (let sequence = fromSequence; sequence <= throughSequence; sequence++) {
+    fetching.push(awaitedLater(fetch(sequence)));
+    if (fetching.length === fetchesMax) yield* fetching.splice(0, 1);
+  }
+  yield* fetching;
+}
+
+/** A failure reaches whoever awaits the promise, and is dropped if the reading ends before. */
+export function awaitedLater<Value>(promise: Promise<Value>): Promise<Value> {
+  promise.catch(() => {});
+  return promise;
+}
