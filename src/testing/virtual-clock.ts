@@ -57,6 +57,8 @@ export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
   let wallOffsetMs = wallStartMs - startMs;
   let timerCount = 0;
   let timersSet = 0;
+  /** Counted by each clock, so that real turns fall at the same steps whatever has run before. */
+  let stepCount = 0;
   let deferred: (() => void)[] = [];
   /** This turn's deferred callbacks, in reverse order. What they defer runs in the next turn. */
   let turn: (() => void)[] = [];
@@ -122,10 +124,10 @@ export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
   }
 
   async function runUntil(endMs: number): Promise<void> {
-    await promisesSettled();
+    await promisesSettled(++stepCount);
     for (const callback of due(endMs)) {
       callback();
-      await promisesSettled();
+      await promisesSettled(++stepCount);
       afterStep?.();
     }
   }
@@ -169,15 +171,13 @@ function endOf(nowMs: number, durationMs: number): number {
 
 /** Steps between two turns of the real event loop, which must still handle signals and I/O. */
 const stepsPerTurn = 256;
-let stepCount = 0;
 
 /**
  * Resolves when all promises that need no input have settled. A tick that is requested from a
  * microtask runs only when the queue of microtasks is empty. A turn of the real event loop would do
  * the same, at five times the cost.
  */
-async function promisesSettled(): Promise<void> {
-  stepCount += 1;
+async function promisesSettled(stepCount: number): Promise<void> {
   if (stepCount % stepsPerTurn === 0) {
     await nextTurn(systemClock);
     return;
