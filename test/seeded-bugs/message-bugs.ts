@@ -20,6 +20,19 @@ export const messageBugs: readonly SeededBug[] = [
     places: [{ function: 'splitMessageMarks', change: { property: 'receipts', is: '[]' } }],
   },
   {
+    id: 'merge-forgets-receipts',
+    says: 'The target of a merge does not know which messages its source has received.',
+    profile: 'ranges',
+    model: 'bank',
+    seed: 1,
+    places: [
+      {
+        function: 'mergedMessageMarks',
+        change: { property: 'receipts', is: 'rest.receipts', at: 2 },
+      },
+    ],
+  },
+  {
     id: 'refusal-is-not-answered',
     says: 'The sender of a message never learns of its refusal.',
     profile: 'ranges',

@@ -1,0 +1,77 @@
+// What comes too late changes no run: the write of a worker that has lost its lease, and the answer
+// to a wait of an earlier run with the same id.
+
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import type { TestCluster } from '../../src/testing/index.ts';
+import {
+  defineWorkflow,
+  openWorkflows,
+  type Workflows,
+  workflowMachine,
+} from '../../src/workflows/index.ts';
+import { shardOf } from '../../src/workflows/service/state.ts';
+import { reached, until, workflowCluster } from './support.ts';
+
+let cluster: TestCluster;
+let flows: Workflows;
+
+before(async () => {
+  cluster = await workflowCluster(1);
+  flows = openWorkflows(cluster.node());
+});
+after(async () => {
+  await flows.close({ timeoutMs: 0 });
+  await cluster.close();
+});
+
+test('a worker whose lease has ended writes nothing while another holds the run', async () => {
+  const { take, save } = cluster.node().service(workflowMachine);
+  const run = 'fenced/one';
+  const claim = async (): Promise<number> => {
+    const wanted = { shard: shardOf(run), workflows: ['fenced'], count: 1, leaseMs: 2_000 };
+    return (await take(wanted)).claims[0]?.token ?? assert.fail('the run is not ready');
+  };
+  const complete = (token: number, result: string) =>
+    save({ run, token, changes: [], status: 'completed', result });
+  await flows.start('fenced', undefined, { id: 'one' });
+  const first = await claim();
+  await cluster.advance(4_000);
+  const second = await claim();
+
+  assert.equal(await complete(first, 'first'), undefined);
+  assert.equal((await flows.inspect('fenced', 'one'))?.status, 'running');
+  await complete(second, 'second');
+  assert.equal(await flows.result('fenced', 'one'), 'second');
+});
+
+test('the child of a removed run does not answer the next run with that id', async () => {
+  const undo = Promise.withResolvers<void>();
+  const child = defineWorkflow('child', async (flow, which: string) => {
+    await flow.step('reserve', () => which, { undo: () => undo.promise });
+    await flow.waitFor('go');
+    return which;
+  });
+  const parent = defineWorkflow('parent', (flow, which: string) => flow.child('c', child, which));
+  const startWith = async (which: string): Promise<string> => {
+    await flows.start(parent, which, { id: 'one' });
+    let id: string | undefined;
+    await until(cluster, async () => {
+      const target = (await flows.inspect(parent, 'one'))?.steps[0]?.target;
+      id = target?.slice('child/'.length);
+      return id !== undefined && (await flows.inspect(child, id))?.waitsFor === 'go';
+    });
+    return id ?? '';
+  };
+  flows.work([parent, child]);
+  const first = await startWith('first');
+  await flows.cancel(parent, 'one', { force: true });
+  await flows.remove(parent, 'one');
+  const second = await startWith('second');
+
+  undo.resolve();
+  await reached({ cluster, flows }, [child, first], 'cancelled');
+  await cluster.settle();
+  await flows.signal(child, second, 'go');
+  assert.equal(await flows.result(parent, 'one'), 'second');
+});
