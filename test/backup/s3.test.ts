@@ -130,6 +130,9 @@ test('a store that ignores conditions gets no object', async (t) => {
   for (const _ of [1, 2])
     await assert.rejects(store.putIfAbsent('a', Buffer.of(1), call), /ignores If-None-Match/);
   assert.ok(requests.every(({ url }) => url?.endsWith('.probe')));
+  // The refusal of Google's signature is not the cause.
+  play([200], [200], refusal(400, 'InvalidRequest'));
+  await assert.rejects(store.putIfAbsent('a', Buffer.of(1), call), /ignores If-None-Match/);
 });
 
 test('a failure that may pass is tried four times, and any other once', async (t) => {
@@ -139,6 +142,13 @@ test('a failure that may pass is tried four times, and any other once', async (t
   const cases: [Answer, number, RegExp][] = [
     [refusal(503, 'SlowDown'), 4, /at 127.0.0.1:\d+, has failed: it has answered 503 SlowDown$/],
     [refusal(403, 'AccessDenied'), 1, /s3:ListBucket/],
+    [
+      refusal(403, 'AccessDenied', '<Message>no kms:Decrypt</Message>'),
+      1,
+      /"no kms:Decrypt"; allow/,
+    ],
+    [refusal(403, 'AccessDenied', '<Message>No.</Message><Details>Why</Details>'), 1, /"No. Why"/],
+    [[413, '<html>'], 1, /proxy .* 65 MiB/],
     [refusal(501, 'NotImplemented'), 1, /conditional writes/],
     [refusal(404, 'NoSuchBucket'), 1, /create the bucket bucket/],
     [[404, '<html>'], 1, /404; check that the endpoint is that of an S3 API/],

@@ -111,14 +111,23 @@ export async function serveHttp(listener: RequestListener): Promise<Served> {
 }
 
 /** As much of S3 as a backup uses, for a test that must run on any machine. It checks no keys. */
-export function simpleS3(): Promise<Served> {
+export function simpleS3(
+  answerWrite: (incoming: IncomingMessage, body: Buffer, isTaken: boolean) => number = (
+    _,
+    __,
+    isTaken,
+  ) => (isTaken ? 412 : 200),
+): Promise<Served> {
   const objects = new Map<string, Buffer>();
   const answer = async (incoming: IncomingMessage): Promise<[number, (string | Buffer)?]> => {
     const { pathname, searchParams: query } = new URL(incoming.url ?? '', 'http://s3');
     const key = pathname.slice(s3Bucket.length + 2);
     const body = Buffer.concat(await incoming.toArray());
-    if (incoming.method === 'PUT')
-      return objects.has(key) ? [412] : [objects.set(key, body) && 200];
+    if (incoming.method === 'PUT') {
+      const status = answerWrite(incoming, body, objects.has(key));
+      if (status === 200) objects.set(key, body);
+      return [status];
+    }
     if (incoming.method === 'DELETE') return [objects.delete(key) ? 204 : 200];
     if (key !== '')
       return [objects.has(key) ? 200 : 404, objects.get(key) ?? '<Code>NoSuchKey</Code>'];

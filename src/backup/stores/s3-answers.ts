@@ -46,15 +46,22 @@ export function isPassing(answer: S3Answer): boolean {
   );
 }
 
-/** What has happened, then what to do. Of the body, which may repeat secrets, it has two fields. */
+/**
+ * What has happened, the store's own reason, and what to do. It shows only those fields of the
+ * body, because others may repeat the request with its secrets.
+ */
 export function refusalText(answer: S3Answer, address: S3Address, nowMs: number): string {
   const code = codeOf(answer) ?? '';
   const what = `it has answered ${answer.status}${/^\w{1,64}$/.test(code) ? ` ${code}` : ''}`;
+  // Google names a missing right in `Details`.
+  const reasons = ['Message', 'Details'].flatMap(
+    (name) => textsOf(answer.body.toString(), name)[0] || [],
+  );
+  const said = reasons.length === 0 ? what : `${what}: ${shownJson(reasons.join(' '), 8_192)}`;
   const advice = adviceFor(answer, address, nowMs);
-  if (advice !== undefined) return `${what}; ${advice}`;
-  const [message] = textsOf(answer.body.toString(), 'Message');
-  if (message !== undefined) return `${what}: ${shownJson(message, 8_192)}`;
-  return isPassing(answer) ? what : `${what}; check that the endpoint is that of an S3 API`;
+  if (advice !== undefined) return `${said}; ${advice}`;
+  if (reasons.length > 0 || isPassing(answer)) return said;
+  return `${what}; check that the endpoint is that of an S3 API`;
 }
 
 function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string | undefined {
@@ -65,6 +72,8 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
     return `the bucket is in the region ${region}, not in ${address.region}: set AWS_REGION=${region}`;
   if (status >= 300 && status < 400)
     return 'redirects are not followed: set AWS_REGION or AWS_ENDPOINT_URL to where the bucket is';
+  if (status === 413) return 'let any proxy before the store take bodies of 65 MiB';
+  if (status === 407) return 'the proxy wants a user and a password: put them into its URL';
   switch (codeOf(answer)) {
     case 'NoSuchBucket':
       return `create the bucket ${address.bucket}, or correct its name`;
@@ -82,7 +91,7 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
       return `the clocks of this computer and of the store differ${by}: set the one that is wrong`;
     }
     case 'AccessDenied':
-      return 'check the keys, and allow them s3:ListBucket and s3:GetObject, and for a node also s3:PutObject and s3:DeleteObject';
+      return 'allow the keys any right that it names. They always need s3:ListBucket and s3:GetObject, and on a node s3:PutObject and s3:DeleteObject';
     case 'NotImplemented':
       return 'a backup needs a store with ListObjectsV2 and conditional writes (If-None-Match): upgrade it, or use another';
     default:

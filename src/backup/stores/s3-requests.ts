@@ -1,12 +1,8 @@
-// Signs a request to S3, sends it, and repeats it after a failure that may pass. Requests go to the
+// Sends a request to S3, and repeats it after a failure that may pass. Requests go to the
 // bucket's URL alone: no redirect is followed, and no metadata service is asked for keys.
-//
-// `aws4fetch` signs them, because the AWS client has 22 MB. So paging and retries are our own.
 
-import { createHash } from 'node:crypto';
 import * as http from 'node:http';
 import * as https from 'node:https';
-import { AwsV4Signer } from 'aws4fetch';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -17,8 +13,12 @@ import { backoffMs, pause } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
 import { isPassing, refusalText, type S3Answer } from './s3-answers.ts';
+import { type Dialect, signed } from './s3-signing.ts';
 
+/** Attempts of one request. */
 export const attemptsMax = 4;
+/** Room for a store's own reason, which may name a user, a right and a resource. */
+const reasonLengthMax = 1_000;
 const pauses = { msMin: 100, msMax: 1_000 } as const;
 
 export interface S3Link {
@@ -35,6 +35,8 @@ export interface S3Request<Result> {
   readonly target: string;
   /** Written only if the name is free. */
   readonly body?: Uint8Array;
+  /** Only for a write. Default: `amazon`. */
+  readonly dialect?: Dialect;
   readonly signal: AbortSignal;
   /**
    * @returns undefined if the answer is a refusal
@@ -65,7 +67,7 @@ export async function ask<Result>(link: S3Link, request: S3Request<Result>): Pro
     if (status !== undefined || count === attemptsMax) {
       for (const secret of [credentials.secretAccessKey, credentials.sessionToken])
         if (secret) problem = problem.replaceAll(secret, '…');
-      throw failed(address, problem.slice(0, 400), status);
+      throw failed(address, problem.slice(0, reasonLengthMax), status);
     }
     // In a command, nothing else may keep the process alive.
     const alive = clock.keepAlive?.();
@@ -85,26 +87,18 @@ export function failed(address: S3Address, reason: string, status?: number): Kom
 
 async function send(
   { address, clock, silenceMsMax }: S3Link,
-  { method, target, body, signal }: S3Request<unknown>,
+  { method, target, body, dialect = 'amazon', signal }: S3Request<unknown>,
   credentials: S3Credentials,
 ): Promise<S3Answer> {
-  const { accessKeyId, secretAccessKey, sessionToken = '' } = credentials;
-  const { url, headers } = await new AwsV4Signer({
-    ...{ accessKeyId, secretAccessKey, sessionToken, service: 's3', region: address.region },
-    method,
-    url: address.bucketUrl + target,
-    datetime: new Date(clock.wallMs()).toISOString().replace(/[:-]|\.\d+/g, ''),
-    // The signature covers the MD5, and so the body, which needs no second hash.
-    headers: body
-      ? { 'if-none-match': '*', 'content-md5': createHash('md5').update(body).digest('base64') }
-      : {},
-  }).sign();
+  const { bucketUrl, region } = address;
+  const unsigned = { method, url: bucketUrl + target, body, region, timeMs: clock.wallMs() };
+  const { url, headers } = await signed(dialect, unsigned, credentials);
   const { promise, resolve, reject } = Promise.withResolvers<S3Answer>();
   const sent = (url.protocol === 'https:' ? https : http).request(url, {
     method,
     signal,
     timeout: silenceMsMax,
-    headers: { ...Object.fromEntries(headers), ...(body && { 'content-length': body.byteLength }) },
+    headers: { ...headers, ...(body && { 'content-length': body.byteLength }) },
   });
   const fail = (error: unknown): void => {
     reject(error);
@@ -140,5 +134,5 @@ function connectionText(error: unknown): string {
     return `${what}; if a private authority has signed its certificate, name that in NODE_EXTRA_CA_CERTS`;
   if (code === 'EPROTO' || code.startsWith('ERR_SSL'))
     return 'it does not speak TLS; check whether the endpoint begins with http://';
-  return `${what}; check the endpoint, the region and the network`;
+  return `${what}; check the endpoint, the region and the network, and for a proxy NODE_USE_ENV_PROXY`;
 }

@@ -1,7 +1,7 @@
 // Keeps objects in a bucket of S3, or of a store with the same API. One request writes an object,
 // since S3 takes 5 GB without parts. The store must refuse to overwrite, which a probe finds out.
 
-import { invalidOption } from '../../base/errors.ts';
+import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type {
@@ -14,8 +14,9 @@ import type {
 import type { Clock } from '../../ports/clock.ts';
 import { piecesOf } from './pieces.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
-import { codeOf, parseListing } from './s3-answers.ts';
-import { ask, attemptsMax, failed, type S3Link } from './s3-requests.ts';
+import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
+import { ask, attemptsMax, failed, type S3Link, type S3Request } from './s3-requests.ts';
+import type { Dialect } from './s3-signing.ts';
 
 /** It is no valid name, so no listing has it. It stays, so that nodes may probe at once. */
 const probeName = 'conditions.probe';
@@ -29,7 +30,7 @@ export interface S3Opening {
   readonly clock: Clock;
 }
 
-/** @throws INVALID_OPTION */
+/** Makes the store without a request. @throws INVALID_OPTION */
 export function s3Store(opening: S3Opening, environment: Environment): BackupStore {
   const { access, clock } = opening;
   const address = addressOf(opening, access, environment);
@@ -40,22 +41,12 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     credentials: credentialsOf(opening, address, environment),
   };
   const targetOf = (name: string): string => encoded(address.path + name).replaceAll('%2F', '/');
-  const put = (name: string, body: Uint8Array, signal: AbortSignal): Promise<boolean> =>
-    ask(link, {
-      ...{ method: 'PUT', target: targetOf(name), body, signal },
-      read: ({ status }) => (status === 200 || status === 412 ? status === 200 : undefined),
-    });
-  let isProbed = false;
+  let dialect: Dialect | undefined;
   return {
-    async putIfAbsent(name, bytes, { signal }) {
-      const probe = (): Promise<boolean> => put(probeName, Uint8Array.of(0x0a), signal);
-      if (!isProbed && (await probe()) && (await probe()))
-        throw failed(
-          address,
-          'it ignores If-None-Match, so two writers could overwrite each other; upgrade it, or use another store or a directory',
-        );
-      isProbed = true;
-      return put(name, bytes, signal);
+    async putIfAbsent(name, body, { signal }) {
+      const probe = { target: targetOf(probeName), body: Uint8Array.of(0x0a), signal };
+      dialect ??= await probedDialect(link, probe);
+      return put(link, { target: targetOf(name), body, dialect, signal });
     },
     async get(name, { signal }) {
       // The object is read whole, so that a connection that breaks is one more attempt.
@@ -76,6 +67,38 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
       });
     },
   };
+}
+
+type Write = Pick<Required<S3Request<boolean>>, 'target' | 'body' | 'dialect' | 'signal'>;
+
+/** @returns false if the name is taken */
+function put(link: S3Link, write: Write): Promise<boolean> {
+  const read = ({ status }: S3Answer): boolean | undefined =>
+    status === 200 || status === 412 ? status === 200 : undefined;
+  return ask(link, { method: 'PUT', ...write, read });
+}
+
+/** The dialect in which the store refuses a second write to one name. @throws if there is none */
+async function probedDialect(link: S3Link, probe: Omit<Write, 'dialect'>): Promise<Dialect> {
+  const isObeyed = async (dialect: Dialect): Promise<boolean> =>
+    !(await put(link, { ...probe, dialect })) || !(await put(link, { ...probe, dialect }));
+  const isGoogle = new URL(link.address.bucketUrl).hostname.endsWith('.googleapis.com');
+  if (!isGoogle && (await isObeyed('amazon'))) return 'amazon';
+  // Google's store may be behind another name. Any other store refuses Google's signature.
+  const isOfOtherStore = (error: unknown): boolean =>
+    !isGoogle &&
+    isKommanderError(error, 'BACKUP_STORE_FAILED') &&
+    error.details.status !== undefined;
+  try {
+    if (await isObeyed('google')) return 'google';
+  } catch (error) {
+    if (!isOfOtherStore(error)) throw error;
+  }
+  throw failed(
+    link.address,
+    'it ignores If-None-Match, so two writers could overwrite each other; let any proxy pass that header on, upgrade the store, or use another one or a directory',
+    200,
+  );
 }
 
 async function list(link: S3Link, prefix: string, call: ListCall): Promise<ListedPage> {
